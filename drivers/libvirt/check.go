@@ -47,8 +47,12 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	}
 	if err != nil {
 		disk, _ := h.checkDisk(ctx, fileOwner{})
+		cure := cureLibvirt(h.root, err)
+		if h.cfg.containers() {
+			cure = lines(packaging.KindOf(h.root).Install("libvirt-daemon-driver-lxc", "libvirt-daemon-lxc"), cure)
+		}
 		return []driver.HostCheck{{Name: "libvirt", Text: strings.TrimSuffix(err.Error(), "; "+runHostCheck),
-			Cure: cureLibvirt(h.root, err), Blocks: driver.AbilityInstances}, disk}, false
+			Cure: cure, Blocks: driver.AbilityInstances}, disk}, false
 	}
 	disk, usable := h.checkDisk(ctx, known.owner)
 	if disk.Passed && h.storage.pool != nil && slices.Contains(known.host.MissingProtocols, "rbd") {

@@ -24,6 +24,8 @@ const (
 	VirtKVM VirtType = "kvm"
 	// VirtQEMU is emulation (TCG): it works everywhere and is many times slower.
 	VirtQEMU VirtType = "qemu"
+	// VirtLXC makes guests containers, which share the host's kernel.
+	VirtLXC VirtType = domain.LXC
 )
 
 // Config is the driver's block of the agent's configuration. Its JSON names are the keys that
@@ -31,10 +33,11 @@ const (
 // string, mean the default.
 type Config struct {
 	// URI is the libvirt driver to open on the socket: qemu:///system (default) or qemu:///session.
+	// With virt_type lxc it is lxc:///system.
 	URI string `json:"uri"`
 	// Socket is libvirt's unix socket. Default: the first of defaultSockets that accepts a connection.
 	Socket string `json:"socket"`
-	// VirtType is auto (default), kvm or qemu.
+	// VirtType is auto (default), kvm, qemu or lxc.
 	VirtType VirtType `json:"virt_type"`
 	// KVMProbeTimeout is how long the probe guest of virt_type auto may take. It needs half a second;
 	// the rest is for a machine that is busy booting. Default: 10s.
@@ -99,6 +102,9 @@ func (c *Config) sockets() []string {
 	if c.Socket != "" {
 		return []string{c.Socket}
 	}
+	if c.containers() {
+		return []string{defaultSockets[0], "/run/libvirt/virtlxcd-sock"}
+	}
 	return defaultSockets
 }
 
@@ -116,6 +122,9 @@ const sunPathMax = 107
 func ParseConfig(from *driver.Configuration) (*Config, error) {
 	c := &Config{dataDir: from.DataDir, imagesDir: from.ImagesDir}
 	if err := settings.Decode(from.Settings, c); err != nil {
+		return nil, err
+	}
+	if err := c.checkContainerKeys(from.Settings); err != nil {
 		return nil, err
 	}
 	c.setDefaults()
@@ -138,13 +147,21 @@ func firstDir(first, second string) string {
 	return second
 }
 
+// uris returns the URIs that fit the virt_type, the default first.
+func (c *Config) uris() []string {
+	if c.containers() {
+		return []string{"lxc:///system"}
+	}
+	return []string{"qemu:///system", "qemu:///session"}
+}
+
 func (c *Config) setDefaults() {
 	dataDir := cmp.Or(c.dataDir, defaultDataDir)
 	for _, d := range []struct {
 		value    *string
 		fallback string
 	}{
-		{&c.URI, "qemu:///system"},
+		{&c.URI, c.uris()[0]},
 		{(*string)(&c.VirtType), string(VirtAuto)},
 		{&c.QemuImg, "qemu-img"},
 		{&c.InstancesDir, firstDir(earlierDir(dataDir, "instances"), filepath.Join(dataDir, "instances"))},
@@ -181,8 +198,8 @@ func (c *Config) check() error {
 		key, value string
 		allowed    []string
 	}{
-		{"uri", c.URI, []string{"qemu:///system", "qemu:///session"}},
-		{"virt_type", string(c.VirtType), []string{"auto", "kvm", "qemu"}},
+		{"uri", c.URI, c.uris()},
+		{"virt_type", string(c.VirtType), []string{"auto", "kvm", "qemu", "lxc"}},
 		{"disk_cache", c.DiskCache, []string{"auto", "none", "writeback", "writethrough", "directsync", "unsafe"}},
 	} {
 		if !slices.Contains(choice.allowed, choice.value) {

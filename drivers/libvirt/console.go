@@ -9,6 +9,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -65,11 +66,14 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	if !p.on() {
 		return nil, notRunning(g, p)
 	}
-	domain, err := h.liveXML(ctx, g)
+	if h.cfg.containers() && req.Kind == driver.ConsoleSerial {
+		return &driver.ConsoleEndpoint{Socket: g.folder.file(domain.SerialSocket)}, nil
+	}
+	live, err := h.liveXML(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	if e := find(domain.Devices); e != nil {
+	if e := find(live.Devices); e != nil {
 		return e, nil
 	}
 	return nil, driver.Errorf(driver.KindNotSupported,

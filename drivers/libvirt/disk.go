@@ -39,6 +39,9 @@ func rootBytes(spec *driver.InstanceSpec, info *disktool.ImageInfo) (int64, erro
 // makeDisks makes what is missing of the disks and boot files of a new guest. A repetition after a
 // crash goes on where it stopped.
 func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size int64) error {
+	if h.cfg.containers() {
+		return fileError(describe("make the root disk of", spec.InstanceID), h.makeRootFS(ctx, spec, size))
+	}
 	store := h.storageFor(spec)
 	if spec.LostHostID != "" && store.pool != nil && store.kind != kindLUKS {
 		if err := store.pool.inherit(ctx, spec.InstanceID, spec.LostHostID); err != nil {
@@ -73,6 +76,9 @@ func diskOf(image *driver.Image) *domain.Disk {
 func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, error) {
 	if spec.RootVolume() != nil {
 		return 0, nil
+	}
+	if h.cfg.containers() {
+		return spec.RootGiB * gib, nil
 	}
 	info, err := h.storage.qemuImg.Inspect(ctx, spec.Image)
 	if err != nil {

@@ -114,9 +114,13 @@ var optional = []string{
 	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector",
 }
 
-// Capabilities says what the driver can do on any host; what depends on the host is in the
-// fingerprint.
+// Capabilities says what the driver can do on any host with its virt_type; what depends on the host is
+// in the fingerprint.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
+	if d.runsContainers() {
+		return &driver.Capabilities{Name: Name, Version: Version, ImageFormats: []string{"raw"},
+			Methods: slices.Clone(containerMethods), InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap}}, nil
+	}
 	return &driver.Capabilities{
 		Name:         Name,
 		Version:      Version,

@@ -48,6 +48,9 @@ func (h *host) readFacts(ctx context.Context, s *session) (*facts, error) {
 	if err := f.readHost(text); err != nil {
 		return nil, err
 	}
+	if cfg.containers() {
+		return f, h.readContainerFacts(s, f)
+	}
 	if f.emulator == "" {
 		return nil, errNoQEMU
 	}

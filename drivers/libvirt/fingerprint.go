@@ -74,6 +74,8 @@ func (h *host) fingerprint(ctx context.Context) *driver.Fingerprint {
 			f.Architectures = append(f.Architectures, domain.AArch64)
 		}
 		f.Attributes["driver.libvirt.version"] = versionText(known.libvirtVersion)
+	}
+	if known != nil && !h.cfg.containers() {
 		f.Attributes["driver.libvirt.qemu_version"] = versionText(known.qemuVersion)
 		f.Attributes["driver.libvirt.emulator"] = known.emulator
 	}

@@ -24,6 +24,7 @@ import (
 //	disk.eph0     the ephemeral disk, raw, ext4 with the label ephemeral0
 //	disk.swap     the swap disk, raw
 //	ROLE.luks     an encrypted disk, in place of those above: qcow2 with LUKS
+//	root.ext4     the root disk of a container, mounted on rootfs
 //	ROLE.rbd      the number of a disk in Ceph (pool.go)
 //	disk.iso      the CD of an ISO image
 //	disk.rescue   an overlay on the rescue image

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
@@ -45,6 +46,7 @@ type host struct {
 	locks       *fencing.Locks
 	keys        *keyring
 	watch       volumeWatch
+	attached    attachments
 
 	events       *hub.Hub[*driver.Event]
 	fingerprints *hub.Hub[*driver.Fingerprint]
@@ -78,6 +80,7 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		departures: records(filepath.Join(cfg.StateDir, "departures")),
 		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
 		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1),
+		attached: attachments{byID: map[string]*container.Attachment{}},
 	}
 }
 
@@ -134,6 +137,9 @@ func (h *host) start(locks *fencing.Locks, keys *keyring) {
 	h.wait.Go(func() { h.injectCredentials(locks) })
 	for _, loop := range []func(){h.watchEvents, h.reportHost, h.boundConsoleLogs, h.sweepMigrations, h.watchVolumes} {
 		h.wait.Go(loop)
+	}
+	if h.cfg.containers() {
+		h.wait.Go(h.serveContainers)
 	}
 }
 

@@ -241,6 +241,8 @@ func (h *host) undefine(ctx context.Context, g *guest, withDisks bool) error {
 	flags := golibvirt.DomainUndefineManagedSave | golibvirt.DomainUndefineSnapshotsMetadata |
 		golibvirt.DomainUndefineCheckpointsMetadata
 	switch {
+	case h.cfg.containers():
+		flags = 0
 	case withDisks:
 		flags |= golibvirt.DomainUndefineNvram
 	case g.hasTPM:

@@ -15,7 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
-// The test machines have no device mapper. Files stand for the volumes, and the commands are checked.
+// Files stand for the volumes, and the commands are checked. TestLVMAndSRIOV in e2e/host runs LVM itself.
 func TestLogicalVolumes(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("qemu-img"); err != nil && os.Getenv("KILONOVA_TEST_LIBVIRT") != "1" {

@@ -87,6 +87,9 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 		// It was started by a call that went on after its caller had left.
 		return fileError(describe("start", g.id), g.folder.noteStart())
 	}
+	if h.cfg.containers() {
+		return h.startContainer(ctx, g)
+	}
 	if err := h.admitDisks(ctx, g); err != nil {
 		return err
 	}
@@ -197,8 +200,9 @@ func (h *host) shutDown(ctx context.Context, g *guest, timeout time.Duration) (b
 			p.state == golibvirt.DomainPmsuspended:
 			return false, nil
 		case time.Since(pressed) >= time.Duration(h.cfg.ShutdownRetry):
+			again := !pressed.IsZero()
 			pressed = time.Now()
-			if err := h.pressPowerButton(ctx, g); err != nil && ctx.Err() == nil {
+			if err := h.pressPowerButton(ctx, g, again); err != nil && ctx.Err() == nil {
 				h.log.Debug("the power button had no effect", "instance_id", g.id, "error", err)
 			}
 		}
@@ -212,9 +216,17 @@ func (h *host) shutDown(ctx context.Context, g *guest, timeout time.Duration) (b
 	}
 }
 
-func (h *host) pressPowerButton(ctx context.Context, g *guest) error {
+func (h *host) pressPowerButton(ctx context.Context, g *guest, again bool) error {
 	return do(ctx, h.link, describe("press the power button of", g.id), func(s *session) error {
-		return s.DomainShutdownFlags(g.domain, golibvirt.DomainShutdownAcpiPowerBtn)
+		if !h.cfg.containers() {
+			return s.DomainShutdownFlags(g.domain, golibvirt.DomainShutdownAcpiPowerBtn)
+		}
+		// libvirt reports success also for a container without initctl.
+		err := s.DomainShutdownFlags(g.domain, golibvirt.DomainShutdownInitctl)
+		if again {
+			return s.DomainShutdownFlags(g.domain, golibvirt.DomainShutdownSignal)
+		}
+		return err
 	})
 }
 

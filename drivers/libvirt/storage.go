@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
@@ -71,7 +72,7 @@ var ephemeralRoles = []domain.Role{domain.Ephemeral, domain.Ephemeral1}
 // the content is the guest's and must never be probed.
 type storage struct {
 	dir     string   // instances_dir
-	kind    string   // of new disks: images_type, or kindLUKS
+	kind    string   // of new disks: images_type, kindLUKS or kindContainer
 	keys    *keyring // nil if no key is needed
 	qemuImg disktool.QemuImg
 	volumes *disktool.VolumeGroup // nil without images_volume_group
@@ -80,6 +81,9 @@ type storage struct {
 
 func newStorage(cfg *Config) *storage {
 	s := &storage{dir: cfg.InstancesDir, kind: cfg.ImagesType, qemuImg: disktool.QemuImg(cfg.QemuImg)}
+	if cfg.containers() {
+		s.kind = kindContainer
+	}
 	if cfg.VolumeGroup != "" {
 		s.volumes = &disktool.VolumeGroup{Name: cfg.VolumeGroup, Devices: "/dev", Run: disktool.Run}
 	}
@@ -90,8 +94,13 @@ func newStorage(cfg *Config) *storage {
 	return s
 }
 
-// fileKinds are the kinds of disks in an instance's folder.
-var fileKinds = []string{"qcow2", "raw", kindLUKS}
+// fileKinds returns the kinds of disks in an instance's folder.
+func (s *storage) fileKinds() []string {
+	if s.kind == kindContainer {
+		return []string{kindContainer}
+	}
+	return []string{"qcow2", "raw", kindLUKS}
+}
 
 // withKind returns the same storage with another kind of new disks.
 func (s *storage) withKind(kind string) *storage {
@@ -109,6 +118,8 @@ func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 		d.Path, d.Format = f.file("disk"+rescueSuffix), "qcow2"
 	case kind == kindLUKS:
 		d.Path, d.Format = f.file(string(role)+".luks"), "qcow2"
+	case kind == kindContainer:
+		d.Path = f.file(string(role) + ".ext4")
 	case kind == "lvm":
 		d.Path, d.Block = s.volumes.Path(id+"_"+string(role)), true
 	case role == domain.Ephemeral:
@@ -130,7 +141,7 @@ func (s *storage) place(id string, role domain.Role, kind string) *domain.Disk {
 
 // find returns an existing disk without its base, or nil.
 func (s *storage) find(id string, role domain.Role) *domain.Disk {
-	for _, kind := range fileKinds {
+	for _, kind := range s.fileKinds() {
 		if d := s.place(id, role, kind); isFile(d.Path) {
 			return d
 		}
@@ -222,8 +233,13 @@ func (s *storage) grow(ctx context.Context, d *domain.Disk, size int64) error {
 
 // remove removes disks, of which missing ones are no error.
 func (s *storage) remove(ctx context.Context, id string, roles ...domain.Role) error {
+	if s.kind == kindContainer {
+		if err := container.Unmount(newFolder(s.dir, id).file(domain.RootFS)); err != nil {
+			return err
+		}
+	}
 	for _, role := range roles {
-		for _, kind := range fileKinds {
+		for _, kind := range s.fileKinds() {
 			if err := removeFiles(s.place(id, role, kind).Path); err != nil {
 				return err
 			}

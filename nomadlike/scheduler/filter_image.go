@@ -71,7 +71,8 @@ func canonicalMode(s string) string {
 // imagePropertiesFilter is Nova's ImagePropertiesFilter. The host must support the image's
 // architecture, hypervisor type and VM mode. As in Nova, the hypervisor version is only checked if
 // the image has at least one of the three. Hosts of type kvm also pass for qemu, because libvirt
-// offers both there. The VM mode of containers is exe, that of all other hypervisors hvm.
+// offers both there. The VM mode of containers is exe, that of all other hypervisors hvm. Unlike in Nova,
+// an image must ask for a host with LXC.
 type imagePropertiesFilter struct{}
 
 func (imagePropertiesFilter) name() string { return "ImagePropertiesFilter" }
@@ -86,6 +87,10 @@ func (imagePropertiesFilter) refuse(p *profile, c *candidate) string {
 			return c.why(root, ok)
 		}
 	}
+	hv := canonicalHypervisor(h.HypervisorType)
+	if hv == "lxc" && n.hypervisor == "" && n.mode == "" { // a disk is no root file system
+		return "the host runs containers, and the image has neither hw_vm_mode=exe nor img_hv_type=lxc"
+	}
 	if n.arch == "" && n.hypervisor == "" && n.mode == "" {
 		return ""
 	}
@@ -97,7 +102,6 @@ func (imagePropertiesFilter) refuse(p *profile, c *candidate) string {
 	}) {
 		return fmt.Sprintf("the image wants architecture %s, it has %s", n.arch, strings.Join(h.Architectures, ", "))
 	}
-	hv := canonicalHypervisor(h.HypervisorType)
 	if !n.runsOn(hv) {
 		return fmt.Sprintf("the image wants hypervisor %s, it has %s", n.hypervisor, hv)
 	}

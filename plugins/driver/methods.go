@@ -22,3 +22,11 @@ func OptionalMethods() []string {
 	slices.Sort(names)
 	return names
 }
+
+// MethodLimiter is a Driver that lacks some of its methods in some configurations. Its Capabilities leave them
+// out there.
+type MethodLimiter interface {
+	// CheckMethod is called before each method but Configure and Capabilities. An error, usually an
+	// ErrNotSupported that names the method, is the answer of that call.
+	CheckMethod(name string) error
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -126,6 +127,12 @@ func (s *hosts) forCall(ctx context.Context, who subject) (Driver, error) {
 	d := s.driver(ctx)
 	if !d.configured.Load() {
 		return nil, toWire(ctx, Errorf(KindUnavailable, "the driver is not configured yet"))
+	}
+	if limiter, ok := d.Driver.(MethodLimiter); ok {
+		method, _ := grpc.Method(ctx)
+		if err := limiter.CheckMethod(path.Base(method)); err != nil {
+			return nil, toWire(ctx, err)
+		}
 	}
 	if who.named {
 		if err := checkInstanceID(who.id); err != nil {

@@ -1,6 +1,7 @@
 package domain
 
 import (
+	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
@@ -28,7 +29,7 @@ func (h *Host) ForMachine(machine string) (string, *Host) {
 func (b *builder) chooseArch() {
 	b.arch = Arch
 	v := b.image("hw_architecture").or(b.image("architecture"))
-	asked := v.oneOf(Arch, "amd64", "x86-64", "x64", "i386", "i486", "i586", "i686", AArch64)
+	asked := v.oneOf(append(slices.Clip(x86Names), AArch64)...)
 	if rescue := b.rescueImage("hw_architecture").or(b.rescueImage("architecture")); rescue.given() &&
 		strings.EqualFold(rescue.text, AArch64) != (asked == AArch64) {
 		rescue.refuse("the instance has another architecture")

@@ -32,6 +32,9 @@ type builder struct {
 // that cannot be met.
 func (p *Plan) Build() (*libvirtxml.Domain, error) {
 	b := &builder{Plan: p, request: newRequest(p)}
+	if p.Host.VirtType == LXC {
+		return b.buildContainer()
+	}
 	b.chooseArch()
 	b.devices = &libvirtxml.DomainDeviceList{Emulator: b.Host.Emulator}
 	// A guest in S3 or S4 would look stopped or hung, and the API has no call that wakes it.

@@ -13,6 +13,7 @@ type notes struct {
 	XMLName   xml.Name    `xml:"https://kilonova.cloud/xmlns/libvirt/hardware/1 hardware"`
 	Interface *nicOptions `xml:"interface"`
 	Mediated  []Mediated  `xml:"mdev"`
+	Links     []Link      `xml:"link"`
 }
 
 // findNotes returns the notes in the content of the element metadata, and their position. Without
@@ -43,7 +44,7 @@ func readNotes(d *libvirtxml.Domain) notes {
 // write replaces the notes of a domain that has the element metadata.
 func (n notes) write(d *libvirtxml.Domain) {
 	var element []byte
-	if n.Interface != nil || len(n.Mediated) > 0 {
+	if n.Interface != nil || len(n.Mediated)+len(n.Links) > 0 {
 		element, _ = xml.Marshal(n) // strings and numbers cannot fail
 	}
 	text := d.Metadata.XML

@@ -11,6 +11,9 @@ import (
 // Arch is the architecture of the host, and of every guest whose image names no other.
 const Arch = "x86_64"
 
+// x86Names are the names that images have for it.
+var x86Names = []string{Arch, "amd64", "x86-64", "x64", "i386", "i486", "i586", "i686"}
+
 // Names of the files in Plan.Dir that a domain refers to.
 const (
 	ConsoleLog   = "console.log"
@@ -48,7 +51,7 @@ type Plan struct {
 
 // Host is what the hypervisor offers.
 type Host struct {
-	VirtType  string // kvm or qemu
+	VirtType  string // kvm, qemu or LXC
 	Emulator  string
 	CacheMode string
 	Machines  []string // nil if not known

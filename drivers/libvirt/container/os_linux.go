@@ -1,0 +1,151 @@
+package container
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+)
+
+// Mount mounts a file with ext4 on dir, unless something is mounted there. The host's kernel trusts the file, so
+// it must be one that the driver has formatted and that no guest can write as a disk.
+func Mount(ctx context.Context, file, dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	var own, parent unix.Stat_t
+	err := errors.Join(unix.Stat(dir, &own), unix.Stat(filepath.Dir(dir), &parent))
+	if err != nil || own.Dev != parent.Dev {
+		return err
+	}
+	_, err = disktool.Run(ctx, "mount", "--types", "ext4", "--options", "loop,nodev", file, dir)
+	return err
+}
+
+// Unmount undoes Mount, if that is needed. The removal of dir also ends the copies of the mount in other namespaces.
+func Unmount(dir string) error {
+	err := unix.Unmount(dir, unix.UMOUNT_NOFOLLOW)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil && err != unix.EINVAL {
+		return fmt.Errorf("unmount %s: %w", dir, err)
+	}
+	return os.Remove(dir)
+}
+
+// openTaps opens the host's tap device of a link, and the one in the container of a controller.
+func openTaps(controller int, link domain.Link) (outer, inner *os.File, err error) {
+	space, err := networkOf(controller)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer space.Close()
+	if _, err := net.InterfaceByName(link.Tap); err != nil { // openTap would make one
+		return nil, nil, fmt.Errorf("find tap device %s: %w", link.Tap, err)
+	}
+	if outer, err = openTap(link.Tap); err != nil {
+		return nil, nil, err
+	}
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		err := netns.Set(space)
+		if err == nil {
+			inner, err = openInner(link)
+		}
+		done <- err
+	}()
+	if err := <-done; err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("make %s in the container: %w", link.Name, err), outer.Close())
+	}
+	return outer, inner, nil
+}
+
+// networkOf returns the network namespace of the controller's child that has the ids of a container.
+func networkOf(controller int) (netns.NsHandle, error) {
+	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", controller))
+	if err != nil {
+		return netns.None(), err
+	}
+	for pid := range strings.FieldsSeq(string(children)) {
+		ids, _ := os.ReadFile("/proc/" + pid + "/uid_map") // the process may have ended
+		if slices.Contains(strings.Fields(string(ids)), strconv.Itoa(domain.FirstID)) {
+			return netns.GetFromPath("/proc/" + pid + "/ns/net")
+		}
+	}
+	return netns.None(), fmt.Errorf("process %d has no container", controller)
+}
+
+// openInner opens the container's device of a link, and makes it the first time. The container may rename the
+// device, so it is found by its alias. It gets its name last, because init waits for that.
+func openInner(link domain.Link) (*os.File, error) {
+	if known, err := netlink.LinkByAlias(link.Tap); err == nil {
+		return openTap(known.Attrs().Name)
+	}
+	mac, err := net.ParseMAC(link.MAC)
+	if err != nil {
+		return nil, err
+	}
+	file, err := openTap(link.Tap)
+	if err != nil {
+		return nil, err
+	}
+	device, err := netlink.LinkByName(link.Tap)
+	if err == nil && link.MTU > 0 {
+		err = netlink.LinkSetMTU(device, link.MTU)
+	}
+	if err == nil {
+		err = errors.Join(netlink.LinkSetHardwareAddr(device, mac), netlink.LinkSetAlias(device, link.Tap),
+			netlink.LinkSetName(device, link.Name))
+	}
+	if err == nil {
+		err = persist(file)
+	}
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// persist keeps a tap device, with its addresses, while no driver has it open.
+func persist(tap *os.File) error {
+	raw, err := tap.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failed error
+	err = raw.Control(func(fd uintptr) { failed = unix.IoctlSetInt(int(fd), unix.TUNSETPERSIST, 1) })
+	return errors.Join(err, failed)
+}
+
+// openTap opens a tap device in the thread's network namespace, and makes it if it is missing.
+func openTap(name string) (*os.File, error) {
+	request, err := unix.NewIfreq(name)
+	if err != nil {
+		return nil, err
+	}
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open /dev/net/tun: %w", err)
+	}
+	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
+		return nil, errors.Join(fmt.Errorf("open tap device %s: %w", name, err), unix.Close(fd))
+	}
+	return os.NewFile(uintptr(fd), name), nil
+}

@@ -156,7 +156,10 @@ type machine struct {
 const processor = "qemu64,+svm,+npt,+vgif,+ssse3,+sse4.1,+sse4.2,+popcnt"
 
 // boot starts node-1 or node-2 on a new disk.
-func (l *lan) boot(number int) *machine {
+func (l *lan) boot(number int) *machine { return l.bootWith(number, "qemu-system-x86_64") }
+
+// bootWith is boot with the beginning of the emulator's command line.
+func (l *lan) bootWith(number int, emulator ...string) *machine {
 	t, name := l.t, fmt.Sprint("node-", number)
 	m := &machine{lan: l, address: fmt.Sprint("192.0.2.1", number)}
 	m.shell = l.ssh("alice", m.address)
@@ -164,13 +167,14 @@ func (l *lan) boot(number int) *machine {
 	disk, console := filepath.Join(l.dir, name+".qcow2"), filepath.Join(l.dir, name+".log")
 	l.run(fmt.Sprintf("qemu-img create -q -f qcow2 -F qcow2 -b %s %s; ip tuntap add %s mode tap; "+
 		"ip link set %[3]s master switch up", built(t, "host-image/disk.qcow2"), disk, name))
-	l.start("qemu-system-x86_64", "-accel", "tcg", "-machine", "q35",
+	l.start(append(emulator, "-accel", "tcg", "-machine", "q35",
 		"-cpu", processor, "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
 		"-kernel", built(t, "host-image/kernel"), "-initrd", built(t, "host-image/ramdisk"),
-		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off systemd.hostname="+name,
+		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off intel_iommu=on iommu=pt "+
+			"systemd.hostname="+name,
 		"-drive", "if=virtio,cache=unsafe,file="+disk, "-device", "virtio-rng-pci",
 		"-netdev", "tap,id=card,script=no,downscript=no,ifname="+name,
-		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", number))
+		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", number))...)
 	t.Cleanup(func() {
 		if t.Failed() {
 			m.explain(console)

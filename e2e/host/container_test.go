@@ -1,0 +1,55 @@
+//go:build e2e
+
+package host
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// containerInit gets an address by DHCP, and serves its name from the metadata service on the ports of ssh and HTTP.
+const containerInit = `#!/bin/sh
+busybox --install -s /bin; ip link set eth0 up
+printf '#!/bin/sh\n[ $1 != bound ] || { ip addr add $ip/$mask dev eth0; ip route add default via $router; }' >/lease
+chmod +x /lease; udhcpc -q -s /lease; mkdir -p /www
+until wget -q -O /www/name http://169.254.169.254/latest/meta-data/hostname; do sleep 1; done
+httpd -p 22 -h /www; httpd -p 80 -h /www; echo container ready
+while :; do sleep 1000; done
+`
+
+// A container on a host that is prepared as the manual says.
+func TestContainer(t *testing.T) {
+	l := newLAN(t)
+	m := l.boot(1)
+	m.awaitBoot()
+	m.install()
+	m.run(`sudo mkdir /etc/systemd/system/kilonova.service.d; mkdir -p root/bin root/sbin
+		printf '[Service]\nRestrictSUIDSGID=no\nCapabilityBoundingSet=CAP_FSETID\n' |
+			sudo tee /etc/systemd/system/kilonova.service.d/lxc.conf; sudo systemctl daemon-reload
+		echo 'plugin "libvirt" {
+			config { virt_type = "lxc" }
+		}' | sudo tee /etc/kilonova/lxc.hcl; echo y | sudo kilonova init 2>&1`)
+	m.send("/bin/busybox", "root/bin/busybox")
+	_, err := m.feed("cat >root/sbin/init", []byte(containerInit))
+	require.NoError(t, err)
+	m.run(`cd root; ln -s busybox bin/sh; touch set-id; chmod 755 bin/busybox sbin/init; chmod 6755 set-id
+		tar --owner 0 --group 0 -cf ../root.tar .; cd
+		kilonova image create -disk-format raw -property hw_vm_mode=exe guest root.tar
+		kilonova keypair create mine .ssh/authorized_keys`)
+	m.eventually("kilonova host status node-1 >status; grep 'Takes instances *= yes' status; grep 'Hypervisor *= LXC' status")
+	address := m.runGuest("")
+	m.eventually("kilonova instance console hello | grep 'container ready'")
+	require.Equal(t, "6755", m.run("sudo sh -c 'stat -c %a /var/lib/kilonova/drivers/libvirt/instances/*/rootfs/set-id'"))
+	m.routeNAT()
+	get := "timeout 20 busybox wget -q -O - http://" + address
+	require.Contains(t, l.eventually(get+":22/name"), "hello")
+	l.refuse(get + ":80/name") // the default security group admits only ssh
+
+	m.run("sudo systemctl restart kilonova")
+	l.eventually(get + ":22/name")
+	m.eventually("kilonova host status node-1 | grep 'Takes instances *= yes'")
+	m.run("kilonova instance delete hello 2>&1")
+	require.Empty(t, m.run("sudo losetup --list"))
+	m.requireQuiet()
+}

@@ -162,3 +162,10 @@ func TestAttachmentThatADeletionCancelsIsAConflict(t *testing.T) {
 	c.call(`alice DELETE /servers/<vm> 204`)
 	c.Core.Drive(nil)
 }
+
+func TestDirectPortIsNotAttached(t *testing.T) {
+	t.Parallel()
+	c := newTwoPortCloud(t)
+	c.make("direct", `alice POST /v2.0/ports 201 {"port": {"network_id": "<net>", "binding:vnic_type": "direct"}}`)
+	c.call(`alice POST /servers/<vm>/os-interface 400 {"interfaceAttachment": {"port_id": "<direct>"}}`)
+}

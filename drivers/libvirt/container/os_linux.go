@@ -61,19 +61,34 @@ func openTaps(controller int, link domain.Link) (outer, inner *os.File, err erro
 	if outer, err = openTap(link.Tap); err != nil {
 		return nil, nil, err
 	}
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // for good: the thread ends with the goroutine
-		err := netns.Set(space)
-		if err == nil {
-			inner, err = openInner(link)
-		}
-		done <- err
-	}()
-	if err := <-done; err != nil {
+	if err := inside(space, func() (err error) {
+		inner, err = openInner(link)
+		return err
+	}); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("make %s in the container: %w", link.Name, err), outer.Close())
 	}
 	return outer, inner, nil
+}
+
+// inside calls f on a thread in a network namespace. A thread that cannot return ends with its goroutine.
+func inside(space netns.NsHandle, f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		own, err := netns.Get()
+		if err == nil {
+			defer own.Close()
+			err = netns.Set(space)
+		}
+		if err == nil {
+			err = f()
+		}
+		if netns.Set(own) == nil {
+			runtime.UnlockOSThread()
+		}
+		done <- err
+	}()
+	return <-done
 }
 
 // networkOf returns the network namespace of the controller's child that has the ids of a container.

@@ -40,7 +40,8 @@ func containerBed(t *testing.T) *testBed {
 	must(t, errors.Join(os.Mkdir(b.dir, 0o711), syscall.Mount(b.dir, b.dir, "", syscall.MS_BIND, ""),
 		syscall.Mount("", b.dir, "", syscall.MS_SHARED, "")))
 	t.Cleanup(func() {
-		_, err := script(filepath.Join("..", "..", "scripts", "libvirtd", "stop"), filepath.Join(b.dir, "v"))
+		_, err := script(filepath.Join("..", "..", "scripts", "libvirtd", "stop"), "--guests",
+			filepath.Join(b.dir, "v"))
 		must(t, errors.Join(err, syscall.Unmount(b.dir, syscall.MNT_DETACH), os.RemoveAll(b.dir)))
 	})
 	must(t, errors.Join(os.Mkdir(filepath.Join(b.dir, "v"), 0o755),

@@ -2,11 +2,15 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path"
 	"strconv"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 
@@ -18,6 +22,9 @@ import (
 func (a *Agent) Plug(ctx context.Context, p *ExternalPort) error {
 	if err := p.check(); err != nil {
 		return err
+	}
+	if p.VIF.Type == networks.VIFVhostUser {
+		return p.plugVhostUser(ctx)
 	}
 	host, err := openSpace(a.cfg.Namespace)
 	if err != nil {
@@ -79,6 +86,18 @@ func (s *space) joinBridge(l netlink.Link, name string) error {
 	return errors.Join(s.LinkSetUp(bridge), s.LinkSetMaster(l, bridge))
 }
 
+// plugVhostUser adds the port to Open vSwitch. Other switches make their end of the socket themselves.
+func (p *ExternalPort) plugVhostUser(ctx context.Context) error {
+	if !p.VIF.PlugOVS {
+		return nil
+	}
+	kind := []string{"type=dpdkvhostuser"} // Open vSwitch names the socket after the port
+	if p.VIF.Server {
+		kind = []string{"type=dpdkvhostuserclient", "options:vhost-server-path=" + strconv.Quote(p.VIF.Socket)}
+	}
+	return ovs(ctx, append(p.addToOVS(path.Base(p.VIF.Socket)), kind...)...)
+}
+
 // addToOVS returns the arguments of ovs-vsctl that add the device to a bridge. Neutron's agent
 // finds the port by iface-id.
 func (p *ExternalPort) addToOVS(device string) []string {
@@ -91,19 +110,28 @@ func (p *ExternalPort) addToOVS(device string) []string {
 	return args
 }
 
-// ovs runs ovs-vsctl, which waits at most 30 s for Open vSwitch.
 func ovs(ctx context.Context, args ...string) error {
+	_, err := askOVS(ctx, args...)
+	return err
+}
+
+// askOVS runs ovs-vsctl, which waits at most 30 s for Open vSwitch, and returns its output.
+func askOVS(ctx context.Context, args ...string) (string, error) {
 	var text bytes.Buffer
-	cmd := exec.CommandContext(ctx, "ovs-vsctl", append([]string{"--timeout=30", "--"}, args...)...)
+	cmd := exec.CommandContext(ctx, "ovs-vsctl", append([]string{"--timeout=30", "--bare", "--"}, args...)...)
 	cmd.Stderr = &text
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("ovs-vsctl %s: %w: %s", args[1], err, bytes.TrimSpace(text.Bytes()))
+	output, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("ovs-vsctl %s: %w: %s", args[1], err, bytes.TrimSpace(text.Bytes()))
 	}
-	return nil
+	return string(output), nil
 }
 
 // Unplug removes the device of an external port. It succeeds if there is none.
 func (a *Agent) Unplug(ctx context.Context, p *ExternalPort) error {
+	if p.VIF.PlugOVS {
+		return ovs(ctx, "--if-exists", "del-port", path.Base(p.VIF.Socket))
+	}
 	host, err := openSpace(a.cfg.Namespace)
 	if err != nil {
 		return err
@@ -130,13 +158,25 @@ func (a *Agent) UnplugAll(ctx context.Context, id structs.InstanceID) error {
 	if err != nil {
 		return err
 	}
-	var errs []error
+	errs := []error{unplugVhostUser(ctx, id)}
 	for _, l := range links {
 		if l.Attrs().Alias == externalAlias+string(id) {
 			errs = append(errs, host.unplug(ctx, l))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// unplugVhostUser removes the vhost-user ports of an instance, if Open vSwitch runs. They have no device.
+func unplugVhostUser(ctx context.Context, id structs.InstanceID) error {
+	if _, err := os.Stat(path.Join(cmp.Or(os.Getenv("OVS_RUNDIR"), "/run/openvswitch"), "db.sock")); err != nil {
+		return nil
+	}
+	names, err := askOVS(ctx, "--columns=name", "find", "Interface", "external-ids:vm-uuid="+string(id), `type!=""`)
+	for name := range strings.FieldsSeq(names) {
+		err = errors.Join(err, ovs(ctx, "--if-exists", "del-port", name))
+	}
+	return err
 }
 
 // ovsDevice is the master of all devices in bridges of Open vSwitch.

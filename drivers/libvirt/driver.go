@@ -114,15 +114,21 @@ var optional = []string{
 	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector",
 }
 
-// Capabilities says what the driver can do on any host; what depends on the host is in the
-// fingerprint.
+// Capabilities says what the driver can do on any host with its virt_type; what depends on the host is
+// in the fingerprint.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
+	if d.runsContainers() {
+		return &driver.Capabilities{Name: Name, Version: Version, ImageFormats: []string{"raw"},
+			Methods: slices.Clone(containerMethods), InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap}}, nil
+	}
 	return &driver.Capabilities{
-		Name:           Name,
-		Version:        Version,
-		ImageFormats:   []string{"qcow2", "raw"},
-		Methods:        append(slices.Clone(optional), driver.MethodResetLinks),
-		InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap},
+		Name:         Name,
+		Version:      Version,
+		ImageFormats: []string{"qcow2", "raw"},
+		Methods:      append(slices.Clone(optional), driver.MethodResetLinks),
+		InterfaceKinds: []driver.InterfaceKind{
+			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice,
+		},
 		VolumeKinds: []driver.VolumeKind{
 			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
 			driver.VolumeNFS,

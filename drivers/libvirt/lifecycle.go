@@ -174,7 +174,7 @@ func checkSpec(spec *driver.InstanceSpec) error {
 		if _, err := net.ParseMAC(nic.MAC); err != nil {
 			return invalid("interface %s: MAC address %q is not valid", nic.ID, nic.MAC)
 		}
-		if nic.Tap == nil || nic.Tap.Device == "" {
+		if nic.VhostUser == nil && nic.HostDevice == nil && (nic.Tap == nil || nic.Tap.Device == "") {
 			return invalid("interface %s has no tap device", nic.ID)
 		}
 	}
@@ -241,6 +241,8 @@ func (h *host) undefine(ctx context.Context, g *guest, withDisks bool) error {
 	flags := golibvirt.DomainUndefineManagedSave | golibvirt.DomainUndefineSnapshotsMetadata |
 		golibvirt.DomainUndefineCheckpointsMetadata
 	switch {
+	case h.cfg.containers():
+		flags = 0
 	case withDisks:
 		flags |= golibvirt.DomainUndefineNvram
 	case g.hasTPM:

@@ -336,6 +336,7 @@ func (a *agent) newServer() error {
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()
 	cfg.MemberFile = filepath.Join(a.config.DataDir, "cluster-member")
 	cfg.ManualEvacuation, cfg.MaxHeartbeats = !s.AutoEvacuate, s.MaxHeartbeatsPerSecond
+	cfg.ConfirmResizeAfter, cfg.UnrescueAfter = s.ResizeConfirmWindow, s.RescueTimeout
 	if cfg.Fences, err = fenceDevices(s.Fences); err != nil {
 		return err
 	}

@@ -47,6 +47,12 @@ func (s *Server) leaderDuties() []duty {
 		{"volume-repair", s.periodic("volume-repair", 10*time.Second, nil, s.repairVolumes)},
 		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},
+		{"resize-confirmer", s.periodic("resize-confirmer", timeoutPeriod, nil, func(ctx context.Context) error {
+			return s.confirmResizes(ctx, s.cfg.ConfirmResizeAfter)
+		})},
+		{"rescue-timeouts", s.periodic("rescue-timeouts", timeoutPeriod, nil, func(ctx context.Context) error {
+			return s.endRescues(ctx, s.cfg.UnrescueAfter)
+		})},
 		{"reaper", s.startReaper},
 	}
 	for _, d := range s.cfg.Duties {

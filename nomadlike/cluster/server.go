@@ -74,6 +74,9 @@ type Config struct {
 	// OffloadAfter is the time after which a shelved instance is removed from its host. 0 and
 	// negative values disable this: an immediate offload is part of the shelve operation.
 	OffloadAfter time.Duration
+	// ConfirmResizeAfter and UnrescueAfter are the times after which the leader confirms a resize and
+	// ends a rescue; 0 disables this.
+	ConfirmResizeAfter, UnrescueAfter time.Duration
 	// KeepDeleted, if set, returns a time. Instances that were deleted after it are kept even if
 	// KeepFinished has passed.
 	KeepDeleted func(r state.Reader, now structs.Time) structs.Time

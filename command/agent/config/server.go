@@ -33,6 +33,12 @@ type Server struct {
 	// The leader checks once a minute. Nova's `shelved_offload_time`. It is the same on every
 	// server.
 	ShelvedOffload string `hcl:"shelved_offload_after,optional" default:"0s" json:"-"`
+	// How long a resize or cold migration waits for its user before the leader confirms it. `0s`
+	// waits without limit. It is the same on every server.
+	ResizeConfirmWindow time.Duration `hcl:"resize_confirm_window,optional" default:"0s" min:"0s"`
+	// How long a rescue may last before the leader ends it. `0s` is no limit. It is the same on
+	// every server.
+	RescueTimeout time.Duration `hcl:"rescue_timeout,optional" default:"0s" min:"0s"`
 	// Lifetime of an identity token.
 	TokenTTL time.Duration `hcl:"token_ttl,optional" default:"1h" min:"1m"`
 	// How long a host's lease lasts after a heartbeat. The host is down a third of this time later.

@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -8,7 +9,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -196,6 +199,20 @@ type Instance struct {
 	MetadataOptions *MetadataOptions `codec:"imds,omitempty" since:"12"`
 	// Lifecycle is zero unless the EC2 API has set it.
 	Lifecycle Lifecycle `codec:"life,omitempty" since:"12"`
+	// RescuedAt is 0 unless the instance is in rescue; see RescuedSince.
+	RescuedAt structs.Time `codec:"resc,omitempty" since:"15"`
+}
+
+// RescuedSince returns when a rescued instance has entered the rescue. For a rescue from before
+// fsm.FormatRemaining, it is the instance's last change.
+func (i *Instance) RescuedSince() structs.Time { return cmp.Or(i.RescuedAt, i.UpdatedAt) }
+
+// enterState updates the fields that follow from a new VMState.
+func (i *Instance) enterState(r state.Reader) {
+	i.RescuedAt = 0
+	if i.VM == VMRescued && settings.Reached(r, fsm.FormatRemaining) {
+		i.RescuedAt = i.UpdatedAt
+	}
 }
 
 // Machine is what a driver has chosen for a guest.
@@ -461,6 +478,7 @@ func PutInstance(t *state.Txn, v *Instance) {
 	closeConsoles(t, v)
 	if old := GetInstance(t, v.ID); old != nil && !old.Deleted() {
 		if v.VM != old.VM {
+			v.enterState(t)
 			for _, hook := range stateHooks {
 				hook(t, v)
 			}

@@ -17,6 +17,8 @@ server {
   token_ttl               = "2h"
   reclaim_interval        = "24h"
   shelved_offload_after   = "48h"
+  resize_confirm_window   = "12h"
+  rescue_timeout          = "6h"
   auto_evacuate           = false
   lease_ttl               = "40s"
   heartbeat_interval      = "9s"

@@ -217,7 +217,7 @@ func (c *call) serve() {
 		return
 	}
 	c.route = c.endpoint.template
-	err := c.counted(c.r.Method, func() error {
+	err := c.counted(c.r.Method, m.unlimited, func() error {
 		if taken, err := c.forward(m); taken {
 			return err
 		}
@@ -230,12 +230,15 @@ func (c *call) serve() {
 	}
 }
 
-// counted calls serve as one of the user's requests in progress, within the rate limit of the method.
-func (c *call) counted(method string, serve func() error) error {
-	if c.token != nil {
+// counted calls serve as one of the user's requests in progress, within the rate limit of the method unless
+// unlimited is set.
+func (c *call) counted(method string, unlimited bool, serve func() error) error {
+	if c.token != nil && !unlimited {
 		if err := c.h.opts.Rates.take(c.token, method); err != nil {
 			return err
 		}
+	}
+	if c.token != nil {
 		if err := c.h.requests.take(c.token, 1); err != nil {
 			return err
 		}

@@ -100,6 +100,8 @@ type Route struct {
 	WatchesToken bool
 	// IgnoreAccessRules lets a token use the route even if its access rules do not list it.
 	IgnoreAccessRules bool
+	// Unlimited exempts the route from rate limits. It is for requests that end access.
+	Unlimited bool
 }
 
 // Handler answers a request. The value is encoded as JSON; nil gives an empty body. An error is

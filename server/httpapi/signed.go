@@ -97,5 +97,5 @@ func (c *call) serveSigned(routes map[string]*Route) (err error) {
 	}
 	req := c.newRequest()
 	req.Route, req.Opened, req.BaseURL = route, c.opened.Value, req.rootURL
-	return c.counted(route.Method, func() error { return c.run(req) })
+	return c.counted(route.Method, route.Unlimited, func() error { return c.run(req) })
 }

@@ -22,9 +22,10 @@ type endpoint struct {
 
 // methodRoutes are the routes of one method of a path.
 type methodRoutes struct {
-	byAction map[string][]*Route // by Action, each with disjoint ranges of microversions, ascending
-	body     bool                // a route has a body schema
-	raw      bool
+	byAction  map[string][]*Route // by Action, each with disjoint ranges of microversions, ascending
+	body      bool                // a route has a body schema
+	raw       bool
+	unlimited bool // a route is exempt from rate limits
 }
 
 // ServeHTTP is never called. It lets the router return the endpoint as the handler of a match.
@@ -130,6 +131,7 @@ func endpoints(s *Service) ([]*endpoint, error) {
 		slices.SortFunc(m.byAction[r.Action], func(a, b *Route) int { return cmp.Compare(a.Min, b.Min) })
 		m.body = m.body || r.Body != nil
 		m.raw = m.raw || r.Raw
+		m.unlimited = m.unlimited || r.Unlimited
 	}
 	for _, e := range list {
 		if get := e.methods[http.MethodGet]; s.HeadFromGet && get != nil && e.methods[http.MethodHead] == nil {

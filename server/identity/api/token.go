@@ -29,7 +29,7 @@ func (s *service) tokenRoutes() []httpapi.Route {
 			identity.AdminOrReader+" or rule:token_subject"), Handler: s.validateToken},
 		{Method: http.MethodDelete, Path: tokens,
 			Rule:   policy.DefineForTarget("identity:revoke_token", identity.Admin+" or rule:token_subject"),
-			Status: http.StatusNoContent, Handler: s.revokeToken},
+			Status: http.StatusNoContent, Handler: s.revokeToken, Unlimited: true},
 		{Method: http.MethodGet, Path: "/auth/catalog", Rule: httpapi.Authenticated("identity:get_auth_catalog"),
 			Handler: s.showCatalog},
 		{Method: http.MethodGet, Path: "/auth/projects", Rule: httpapi.Authenticated("identity:get_auth_projects"),

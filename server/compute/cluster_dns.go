@@ -141,8 +141,8 @@ func (d DNSEntries) rename(ctx context.Context, caller policy.Caller, rd state.R
 	for _, f := range list {
 		if _, err := d.Service.FloatingIPs.Update(inBatch, caller, f.ID, network.Change[networks.FloatingIPSpec]{
 			Apply: func(s *networks.FloatingIPSpec) { change(&s.FloatingIP) }}); err != nil {
-			return network.WithOneDot(err)
+			return err
 		}
 	}
-	return network.WithOneDot(batch.Commit(ctx, d.core))
+	return batch.Commit(ctx, d.core)
 }

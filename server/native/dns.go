@@ -101,7 +101,7 @@ func listRecords(r *httpapi.Request) (any, error) {
 			one.Addresses = append(one.Addresses, a.String())
 		}
 		if err := v.Refusal(rd); err != nil {
-			one.Problem = network.WithOneDot(err).Error()
+			one.Problem = err.Error()
 		}
 		records = append(records, one)
 	}

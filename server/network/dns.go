@@ -2,7 +2,6 @@ package network
 
 import (
 	"cmp"
-	"errors"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -105,15 +104,4 @@ func CheckZoneProjects(rd state.Reader, caller policy.Caller, z *networks.DNSZon
 		}
 	}
 	return nil
-}
-
-// WithOneDot returns err, but the refusal of a zone without the full stop that follows the zone's final dot.
-func WithOneDot(err error) error {
-	var e *structs.Error
-	if !errors.As(err, &e) || ReasonOf(e) != networks.ReasonZoneRefuses || !strings.HasSuffix(e.Message, "..") {
-		return err
-	}
-	short := *e
-	short.Message = strings.TrimSuffix(e.Message, ".")
-	return &short
 }

@@ -146,7 +146,8 @@ func (v *DNSRecord) Refusal(r state.Reader) error {
 		return structs.Errorf(structs.KindNotFound, "The name %s is in no zone.", v.Name)
 	}
 	if z.Name == v.Name || !z.Admits(v.ProjectID) {
-		e := structs.Errorf(structs.KindForbidden, "Project %s may not use the name %s in zone %s.", v.ProjectID,
+		// The name of the zone ends with a dot.
+		e := structs.Errorf(structs.KindForbidden, "Project %s may not use the name %s in zone %s", v.ProjectID,
 			v.Name, z.Name)
 		e.Reason = string(ReasonZoneRefuses)
 		return e

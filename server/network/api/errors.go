@@ -63,6 +63,6 @@ func withStatus(h httpapi.Handler) httpapi.Handler {
 			return nil, &httpapi.StatusError{Status: http.StatusPreconditionFailed, Message: err.Error(),
 				Reason: string(networks.ReasonRevision)}
 		}
-		return v, network.WithOneDot(err)
+		return v, err
 	}
 }

@@ -203,6 +203,9 @@ func DefaultPools(cidr netip.Prefix, gateway netip.Addr) []networks.AddressRange
 func checkModes(v *networks.Subnet) error {
 	ra, address := v.RAMode, v.AddressMode
 	switch {
+	case v.ProjectAddresses && (address != networks.ModeStateful || v.CIDR.Bits() != 64):
+		return invalidInput("ipv6_project_addresses needs ipv6_address_mode '%s' and a /64 prefix",
+			networks.ModeStateful)
 	case ra == "" && address == "":
 		return nil
 	case v.IPVersion() == 4:

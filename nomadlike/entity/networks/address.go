@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"crypto/sha1"
 	"encoding/binary"
 	"iter"
 	"net"
@@ -187,5 +188,14 @@ func EUI64(prefix netip.Prefix, mac string) netip.Addr {
 	}
 	b := prefix.Masked().Addr().As16()
 	copy(b[8:], []byte{hw[0] ^ 2, hw[1], hw[2], 0xff, 0xfe, hw[3], hw[4], hw[5]})
+	return netip.AddrFrom16(b)
+}
+
+// ProjectAddress returns the address of Nova's IPv6 backend account_identifier: a prefix of 64 bits,
+// four bytes of the SHA-1 of the project's id, ff, and the last three bytes of the MAC address.
+func ProjectAddress(prefix netip.Prefix, project structs.ProjectID, mac string) netip.Addr {
+	b, hash := EUI64(prefix, mac).As16(), sha1.Sum([]byte(project))
+	copy(b[8:12], hash[:])
+	b[12] = 0xff
 	return netip.AddrFrom16(b)
 }

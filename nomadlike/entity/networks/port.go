@@ -516,6 +516,15 @@ func chooseAddress(tx *state.Txn, p *Port, wish FixedIP, old, chosen []FixedIP) 
 			return ip, nil
 		}
 	}
+	if s.ProjectAddresses {
+		own := FixedIP{s.ID, ProjectAddress(s.CIDR, p.ProjectID, p.MAC)}
+		inPool := slices.ContainsFunc(s.Pools, func(r AddressRange) bool { return r.Contains(own.Address) })
+		if inPool && !slices.Contains(chosen, own) {
+			if ip, err := claimAddress(tx, p, s, own.Address); err == nil {
+				return ip, nil
+			}
+		}
+	}
 	a, ok := takeAddress(tx, s, derivedNumber(string(p.ID)))
 	if !ok {
 		return FixedIP{}, errorf(ReasonNoAddress, "No more IP addresses available on network %s.", p.NetworkID)

@@ -51,6 +51,8 @@ type Subnet struct {
 	NoDHCP      bool         `codec:"nodhcp,omitempty"`
 	RAMode      IPv6Mode     `codec:"ra,omitempty"`
 	AddressMode IPv6Mode     `codec:"mode,omitempty"`
+	// ProjectAddresses gives ports their ProjectAddress. It needs stateful DHCPv6 and a prefix of 64 bits.
+	ProjectAddresses bool `codec:"proja,omitempty" since:"15"`
 	// DHCPOptions are for IPv4. Those of a port replace them.
 	DHCPOptions []DHCPOption `codec:"dhcp,omitempty" since:"12"`
 }

@@ -39,6 +39,7 @@ type Host struct {
 	ForcedDown         bool              `json:"forced_down"`
 	SelfFences         bool              `json:"self_fences"` // it stops guests when its lease ends
 	Fence              *Fence            `json:"fence"`       // nil without proof that it is off
+	Attestation        *Attestation      `json:"attestation"` // nil until a verifier was asked
 	Schedulable        bool              `json:"schedulable"`
 	UnschedulableWhy   string            `json:"unschedulable_why"`
 	Driver             string            `json:"driver"`
@@ -67,6 +68,15 @@ type Host struct {
 	UpdatedAt          Time              `json:"updated_at"`
 	CreateIndex        uint64            `json:"create_index"`
 	ModifyIndex        uint64            `json:"modify_index"`
+}
+
+// Attestation is what a verifier has said of a host since its agent has started.
+type Attestation struct {
+	Verdict   string `json:"verdict"` // trusted, untrusted or unknown
+	Reason    string `json:"reason"`
+	At        Time   `json:"at"` // of the verdict
+	ExpiresAt Time   `json:"expires_at"`
+	Error     string `json:"error"` // why the last attempt gave no verdict
 }
 
 // FailedCheck is something that a host needs and lacks.

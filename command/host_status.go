@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -105,6 +106,9 @@ func hostState(h *api.Host) string {
 	if h.Disabled {
 		state += ", disabled"
 	}
+	if a := h.Attestation; a != nil {
+		state += ", " + pick(a.Verdict == "unknown", "not attested", a.Verdict)
+	}
 	if !h.DriverHealthy {
 		state += ", driver unhealthy"
 	}
@@ -117,6 +121,18 @@ func hostState(h *api.Host) string {
 		}
 	}
 	return state
+}
+
+// attestationText returns the verdict with its age and reason.
+func attestationText(a *api.Attestation) string {
+	if a == nil {
+		return ""
+	}
+	text := a.Verdict
+	if !a.At.IsZero() {
+		text += fmt.Sprintf(", verified %s ago", time.Since(a.At.Time).Round(time.Second))
+	}
+	return text + pick(a.Reason == "", "", ": "+a.Reason) + pick(a.Error == "", "", "; last attempt: "+a.Error)
 }
 
 func failedChecks(h *api.Host) (checks []driver.HostCheck) {
@@ -170,7 +186,7 @@ func hostDetails(h *api.Host) [][2]string {
 		{"Status since", moment(h.StatusAt.Time)},
 		{"Disabled reason", h.DisabledReason}, {"RPC address", h.Addr}, {"Agent version", h.AgentVersion},
 		{"Lease epoch", fmt.Sprint(h.Epoch)}, {"Fences itself", pick(h.SelfFences, "yes", "no")},
-		{"Fenced", fenceText(h.Fence)},
+		{"Fenced", fenceText(h.Fence)}, {"Attestation", attestationText(h.Attestation)},
 		{"Takes instances", pick(h.Schedulable, "yes", "no: "+h.UnschedulableWhy)}, {"Driver", h.Driver},
 		{"Driver health", h.DriverHealth}, {"Hypervisor", h.HypervisorType},
 		{"CPU", strings.TrimSpace(h.CPU.Vendor + " " + h.CPU.Model)},

@@ -344,6 +344,9 @@ func (a *agent) newServer() error {
 	a.keepJobs(&cfg)
 	a.keepHosts(&cfg)
 	a.keepRegions(&cfg)
+	if err := a.keepVerdicts(&cfg); err != nil {
+		return err
+	}
 	if err := a.useGlance(&cfg); err != nil {
 		return err
 	}

@@ -31,15 +31,26 @@ func fenceAgent(f config.Fence) (fence.Agent, error) {
 	case "ipmi":
 		return bmc.IPMI{Address: f.Address, Username: f.Username, Password: f.Password}, nil
 	}
-	trust := &tls.Config{InsecureSkipVerify: f.TLSSkipVerify}
-	if f.CAFile != "" {
-		certificates, err := os.ReadFile(f.CAFile)
-		if err != nil {
-			return nil, err
-		}
-		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(certificates) {
-			return nil, fmt.Errorf("invalid ca_file %s (want PEM certificates)", f.CAFile)
-		}
+	trust, err := trusting(f.CAFile)
+	if err != nil {
+		return nil, err
 	}
+	trust.InsecureSkipVerify = f.TLSSkipVerify
 	return bmc.Redfish{URL: f.Address, Username: f.Username, Password: f.Password, TLS: trust}, nil
+}
+
+// trusting returns a configuration that trusts the certificates in a file, or the system's for "".
+func trusting(caFile string) (*tls.Config, error) {
+	if caFile == "" {
+		return &tls.Config{}, nil
+	}
+	certificates, err := os.ReadFile(caFile)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(certificates) {
+		return nil, fmt.Errorf("invalid ca_file %s (want PEM certificates)", caFile)
+	}
+	return &tls.Config{RootCAs: pool}, nil
 }

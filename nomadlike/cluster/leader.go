@@ -53,6 +53,7 @@ func (s *Server) leaderDuties() []duty {
 		{"rescue-timeouts", s.periodic("rescue-timeouts", timeoutPeriod, nil, func(ctx context.Context) error {
 			return s.endRescues(ctx, s.cfg.UnrescueAfter)
 		})},
+		{"verdict-expiry", s.periodic("verdict-expiry", time.Second, nil, s.expireVerdicts)},
 		{"reaper", s.startReaper},
 	}
 	for _, d := range s.cfg.Duties {

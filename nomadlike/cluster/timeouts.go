@@ -55,3 +55,16 @@ func (s *Server) endState(ctx context.Context, vm instances.VMState, limit time.
 	}
 	return errors.Join(errs...)
 }
+
+// expireVerdicts ends the verdicts on hosts that were not renewed. It needs no verifier, so that they
+// also end under a leader without one.
+func (s *Server) expireVerdicts(ctx context.Context) error {
+	req := &instances.AttestationExpireRequest{Now: now()}
+	for h := range instances.Hosts(s.store.Snapshot()) {
+		if h.Attestation.Expired(req.Now) {
+			_, err := commands.AttestationExpire.Propose(ctx, asLeader{s}, req)
+			return err
+		}
+	}
+	return nil
+}

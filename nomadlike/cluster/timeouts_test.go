@@ -63,3 +63,20 @@ func TestResizesAndRescuesTimeOut(t *testing.T) {
 	require.Equal(t, "The rescue has lasted for longer than 1ms.", reasons[instances.OpUnrescue])
 	require.Zero(t, instances.GetInstance(l.Stale(), rescued).RescuedAt)
 }
+
+func TestVerdictsExpireWithoutAVerifier(t *testing.T) {
+	t.Parallel()
+	l := newClusterWith(t, 1, options{memory: true}).leader()
+	h, err := commands.HostRegister.Propose(testContext(t), l,
+		&instances.HostRegisterRequest{Host: instances.Host{ID: "h", Name: "h"}, Now: now()})
+	require.NoError(t, err)
+	_, err = commands.HostAttest.Propose(testContext(t), l, &instances.HostAttestRequest{
+		Attempts: []instances.HostAttempt{{HostID: h.ID, Epoch: h.Epoch,
+			Attestation: instances.Attestation{Verdict: instances.Trusted, AskedAt: now(), Expires: now()}}}})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return instances.GetHost(l.Stale(), h.ID).Verdict() == instances.Unknown },
+		testwait.Timeout, 5*time.Millisecond)
+	h = instances.GetHost(l.Stale(), h.ID)
+	require.Equal(t, "the verdict trusted has expired", h.Attestation.Reason)
+	require.Empty(t, h.Traits)
+}

@@ -61,7 +61,7 @@ var known = []filter{allHostsFilter{}, computeFilter{}, computeCapabilitiesFilte
 	aggregateInstanceExtraSpecs{}, aggregateImageProperties{}, aggregateMultiTenancy{}, aggregateTypeAffinity{},
 	aggregateIoOps{}, aggregateNumInstances{},
 	antiAffinityFilter{}, affinityFilter{}, metricsFilter{}, pciPassthroughFilter{}, numaTopologyFilter{},
-	isolatedHostsFilter{}, typeAffinityFilter{},
+	isolatedHostsFilter{}, typeAffinityFilter{}, trustedFilter{},
 	impliedFilter("AvailabilityZoneFilter"), impliedFilter("CoreFilter"), impliedFilter("DiskFilter"),
 	impliedFilter("RamFilter"), impliedFilter("RetryFilter"), impliedFilter(instances.FilterAggregateCore),
 	impliedFilter(instances.FilterAggregateRAM), impliedFilter(instances.FilterAggregateDisk)}
@@ -74,7 +74,8 @@ func (f impliedFilter) name() string { return string(f) }
 
 // enforced has filters that run even if they are not configured, because the plan applier makes the
 // same checks, or because other settings ask for them.
-var enforced = []filter{computeFilter{}, antiAffinityFilter{}, affinityFilter{}, isolatedHostsFilter{}}
+var enforced = []filter{computeFilter{}, antiAffinityFilter{}, affinityFilter{}, isolatedHostsFilter{},
+	trustedFilter{}}
 
 // enforcedLast is like enforced for the expensive filters, which run after the configured ones.
 var enforcedLast = []filter{pciPassthroughFilter{}, numaTopologyFilter{}}
@@ -88,7 +89,6 @@ var removedFilters = map[string]string{
 	"ExactCoreFilter": "18.0.0 (Rocky)",
 	"ExactDiskFilter": "18.0.0 (Rocky)",
 	"ExactRamFilter":  "18.0.0 (Rocky)",
-	"TrustedFilter":   "17.0.0 (Queens)",
 }
 
 // FilterNames returns the names that are allowed in ClusterSettings.Filters.

@@ -61,7 +61,7 @@ func viewHost(h *instances.Host) *hostView {
 		AgentVersion: h.Version, Epoch: h.Epoch, Status: string(h.Status),
 		StatusReason: h.StatusReason, StatusAt: stamp(h.StatusAt), Disabled: h.Disabled,
 		DisabledReason: h.DisabledReason, ForcedDown: h.ForcedDown,
-		SelfFences: h.StopsGuests(), Fence: viewFence(h.Fence),
+		SelfFences: h.StopsGuests(), Fence: viewFence(h.Fence), Attestation: viewAttestation(h.Attestation),
 		Schedulable: ok, UnschedulableWhy: why, Driver: h.Driver, DriverHealthy: h.DriverHealthy,
 		DriverHealth: h.DriverHealth, FailedChecks: checks, HypervisorType: h.HypervisorType,
 		HypervisorVersion: h.HypervisorVersion, HypervisorHostname: h.HypervisorHostname,
@@ -73,6 +73,14 @@ func viewHost(h *instances.Host) *hostView {
 		ImageFormats: list(h.ImageFormats), CPUPercent: cpu, MemoryUsedMiB: memory,
 		CreatedAt: stamp(h.CreatedAt), UpdatedAt: stamp(h.UpdatedAt), CreateIndex: h.CreateIndex,
 		ModifyIndex: h.ModifyIndex}}
+}
+
+func viewAttestation(a *instances.Attestation) *api.Attestation {
+	if a == nil {
+		return nil
+	}
+	return &api.Attestation{Verdict: string(a.Verdict), Reason: a.Reason, At: stamp(a.At),
+		ExpiresAt: stamp(a.Expires), Error: a.Error}
 }
 
 // withUsage adds the host's capacity and its use by instances.

@@ -107,6 +107,7 @@ type Server struct {
 	Volume        ServerVolume  `hcl:"volume,block"`
 	Identity      Identity      `hcl:"identity,block"`
 	Notifications Notifications `hcl:"notifications,block"`
+	Attestation   Attestation   `hcl:"attestation,block"`
 	DNS           DNS           `hcl:"dns,block"`
 	Fences        []Fence       `hcl:"fence,block" json:"fences"`
 
@@ -205,6 +206,7 @@ func (r *resolver) server() {
 	r.policyFile()
 	r.notifications()
 	r.fences()
+	r.attestation()
 	r.api()
 	r.audit()
 	r.consoles()

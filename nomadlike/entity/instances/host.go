@@ -121,6 +121,8 @@ type Host struct {
 	Labels map[string][]string `codec:"labels,omitempty" since:"9,drop"`
 	// AggregateRatios are like Labels, for the allocation ratios by resource class; see Ratio.
 	AggregateRatios map[string]float64 `codec:"aggr,omitempty" since:"9,drop"`
+	// Attestation is set by the state; nil until a verifier was asked about this session.
+	Attestation *Attestation `codec:"att,omitempty" since:"15,drop"`
 }
 
 // CPUInfo describes a host's processor.

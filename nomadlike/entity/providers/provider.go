@@ -194,6 +194,9 @@ func changeHost(tx *state.Txn, v *View, now structs.Time, f func(*instances.Host
 	h := instances.GetHost(tx, structs.HostID(v.ID)).Copy()
 	h.UpdatedAt = now
 	f(h)
+	if settings.Reached(tx, fsm.FormatRemaining) {
+		h.SetAttestation(h.Attestation)
+	}
 	instances.PutHost(tx, h)
 }
 
@@ -323,6 +326,13 @@ func Remove(tx *state.Txn, id structs.ProviderID) error {
 // raises the generation if the report has changed. old is the stored host, or nil.
 func Register(tx *state.Txn, h, old *instances.Host) error {
 	h.KeepAdjustment(old)
+	if settings.Reached(tx, fsm.FormatRemaining) {
+		var kept *instances.Attestation
+		if old != nil && old.Session == h.Session { // otherwise the machine may have booted something else
+			kept = old.Attestation
+		}
+		h.SetAttestation(kept)
+	}
 	id, s := structs.ProviderID(h.ID), settings.GetClusterSettings(tx)
 	if old == nil && providerTable.Get(tx, string(id)) != nil {
 		return conflict("host id %s belongs to a resource provider; delete that provider first", id)

@@ -35,6 +35,17 @@ server {
   policy_file             = "DIR/policy.yaml"
   policy_lenient          = true
 
+  attestation {
+    url       = "https://keylime.example.org:8881/v2.1/agents/{host}"
+    ca_file   = "/etc/kilonova/keylime-ca.pem"
+    cert_file = "/etc/kilonova/keylime.pem"
+    key_file  = "/etc/kilonova/keylime.key"
+    command   = []
+    interval  = "30s"
+    ttl       = "2m"
+    timeout   = "5s"
+  }
+
   fence "host-1" {
     type            = "redfish"
     address         = "https://bmc-1.example.org"

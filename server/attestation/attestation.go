@@ -1,0 +1,105 @@
+// Package attestation asks an operator's verifier whether hosts can be trusted, as a duty of the leader.
+package attestation
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+)
+
+// Limits: the hosts that are verified at a time and in one log entry, and the bytes of a stored reason.
+const (
+	batchSize = 32
+	maxReason = 255
+)
+
+// Lead is the leader's log and state.
+type Lead interface {
+	fsm.Proposer
+	Stale() state.Reader
+}
+
+// Keeper renews the verdicts on hosts.
+type Keeper struct {
+	Verify   Verifier
+	Interval time.Duration // between two attempts for one host
+	TTL      time.Duration // of a verdict
+	Timeout  time.Duration // of one attempt
+	Logger   hclog.Logger
+}
+
+// Run verifies hosts until ctx ends.
+func (k *Keeper) Run(ctx context.Context, l Lead) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		if err := k.round(ctx, l); err != nil && ctx.Err() == nil {
+			k.Logger.Warn("cannot record verdicts, retrying", "error", err)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// round verifies the hosts that are due.
+func (k *Keeper) round(ctx context.Context, l Lead) error {
+	r, old := l.Stale(), structs.TimeOf(time.Now()).Add(-k.Interval)
+	if !settings.Reached(r, fsm.FormatRemaining) {
+		return nil
+	}
+	due := slices.Collect(state.Where(instances.Hosts(r), func(h *instances.Host) bool {
+		return h.Status != instances.HostDown && (h.Attestation == nil || h.Attestation.AskedAt <= old)
+	}))
+	for batch := range slices.Chunk(due, batchSize) {
+		req := &instances.HostAttestRequest{Attempts: make([]instances.HostAttempt, len(batch))}
+		var wg sync.WaitGroup
+		for i, h := range batch {
+			wg.Go(func() {
+				req.Attempts[i] = instances.HostAttempt{HostID: h.ID, Epoch: h.Epoch, Attestation: k.attempt(ctx, h)}
+			})
+		}
+		if wg.Wait(); ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if _, err := commands.HostAttest.Propose(ctx, l, req); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// attempt asks the verifier once, and logs what has changed.
+func (k *Keeper) attempt(ctx context.Context, h *instances.Host) instances.Attestation {
+	ctx, cancel := context.WithTimeout(ctx, k.Timeout)
+	defer cancel()
+	at := structs.TimeOf(time.Now())
+	verdict, reason, err := k.Verify(ctx, h)
+	if err != nil {
+		if h.Attestation == nil || h.Attestation.Error == "" {
+			k.Logger.Warn("host cannot be verified", "host", h.Name, "error", err)
+		}
+		return instances.Attestation{AskedAt: at, Error: short(err.Error())}
+	}
+	if reason = short(reason); verdict != h.Verdict() {
+		k.Logger.Info("verdict on host changed", "host", h.Name, "verdict", verdict, "reason", reason)
+	}
+	return instances.Attestation{Verdict: verdict, Reason: reason, At: at, Expires: at.Add(k.TTL), AskedAt: at}
+}
+
+func short(text string) string {
+	return strings.TrimSpace(strings.ToValidUTF8(text[:min(len(text), maxReason)], ""))
+}

@@ -7,7 +7,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -22,6 +24,25 @@ func (c *Client) diagnostics(ctx context.Context, req *instances.DiagnosticsRequ
 		return nil, runner.Translate(err)
 	}
 	return diagnosticsOf(d), nil
+}
+
+// volumeTraffic serves Client.VolumeTraffic.
+func (c *Client) volumeTraffic(ctx context.Context, req *volumes.TrafficQuery) (*volumes.HostTraffic, error) {
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
+	}
+	all, err := h.driver.VolumeUsage(ctx)
+	if err != nil {
+		return nil, runner.Translate(err)
+	}
+	out := &volumes.HostTraffic{}
+	for _, u := range all {
+		out.Samples = append(out.Samples, volumes.TrafficSample{InstanceID: structs.InstanceID(u.InstanceID),
+			VolumeID: structs.VolumeID(u.VolumeID), Counters: volumes.Counters{Reads: u.ReadRequests,
+				ReadBytes: u.ReadBytes, Writes: u.WriteRequests, WriteBytes: u.WriteBytes}})
+	}
+	return out, nil
 }
 
 // consoleEndpoint serves Client.ConsoleEndpoint: the address of a guest's console. The path of a

@@ -63,6 +63,7 @@ func EventConfig() event.Config {
 			{Table: "server_groups"},
 			{Table: "usage_audits"},
 			{Table: "image_cachings"},
+			{Table: "volume_traffic"},
 			{Table: "volume_attachments", Keep: func(e event.Event) bool { return e.Deleted }},
 		}}
 }

@@ -29,18 +29,23 @@ func usagePeriod(n config.Notifications) instances.UsagePeriod {
 // without sinks.
 func (a *agent) newNotifications() *notification.Runner {
 	n := a.config.Server.Notifications
-	if !n.Enabled || len(n.Webhooks)+len(n.AMQP) == 0 {
+	if !n.Enabled || len(n.Webhooks)+len(n.AMQP)+len(n.Logs) == 0 {
 		return nil
 	}
 	var routes []notification.Route
+	add := func(events []string, format string, sink notification.Sink) {
+		routes = append(routes, notification.Route{Sink: sink, Events: events, Format: notification.Format(format)})
+	}
 	for _, w := range n.Webhooks {
-		routes = append(routes, notification.Route{
-			Events: w.Events, Sink: notification.NewWebhook(notification.WebhookConfig{
-				Name: w.Name, URL: w.URL, Secret: []byte(w.Secret), Timeout: w.Timeout})})
+		add(w.Events, w.Format, notification.NewWebhook(notification.WebhookConfig{
+			Name: w.Name, URL: w.URL, Secret: []byte(w.Secret), Timeout: w.Timeout}))
 	}
 	for _, b := range n.AMQP {
-		routes = append(routes, notification.Route{Events: b.Events, Sink: notification.NewAMQP(notification.AMQPConfig{
-			Name: b.Name, URL: b.URL, Exchange: b.Exchange, Topics: b.Topics, Durable: b.Durable, Timeout: b.Timeout})})
+		add(b.Events, b.Format, notification.NewAMQP(notification.AMQPConfig{
+			Name: b.Name, URL: b.URL, Exchange: b.Exchange, Topics: b.Topics, Durable: b.Durable, Timeout: b.Timeout}))
+	}
+	for _, l := range n.Logs {
+		add(l.Events, l.Format, notification.NewLog(l.Name, a.logger.Named("notifications")))
 	}
 	return notification.NewRunner(notification.Config{Routes: routes, Settings: notificationSettings(n),
 		Logger: a.logger.Named("notifications")})
@@ -59,6 +64,7 @@ func (a *agent) newAuditor() *notification.Auditor {
 
 // addDuties adds the duties of the leader that the core does not know.
 func (a *agent) addDuties(cfg *cluster.Config) {
+	cfg.VolumeUsageInterval = a.config.Server.Notifications.VolumeUsageInterval
 	if a.notifications = a.newNotifications(); a.notifications != nil {
 		cfg.Duties = append(cfg.Duties, cluster.Duty{
 			Name: "notifications", Start: func(ctx context.Context, l cluster.Lead) (func(), error) {

@@ -111,7 +111,7 @@ var optional = []string{
 	"ExportDisks", "ExtendVolume", "FinishMigration", "ForceCompleteMigration", "ImportDisks", "LiveMigrate", "Pause",
 	"PrepareMigration", "Quiesce", "Rebuild", "Redefine", "Rescue", "Resize", "Resume", "RevertResize",
 	"RollbackMigration", "SetAdminPassword", "SetLease", "Snapshot", "Suspend", "SwapVolume", "TriggerCrashDump",
-	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector",
+	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector", "VolumeUsage",
 }
 
 // Capabilities says what the driver can do on any host; what depends on the host is in the

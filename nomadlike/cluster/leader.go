@@ -56,6 +56,9 @@ func (s *Server) leaderDuties() []duty {
 		{"verdict-expiry", s.periodic("verdict-expiry", time.Second, nil, s.expireVerdicts)},
 		{"reaper", s.startReaper},
 	}
+	if every := s.cfg.VolumeUsageInterval; every > 0 {
+		list = append(list, duty{"volume-usage", s.periodic("volume-usage", every, nil, s.measureVolumes)})
+	}
 	for _, d := range s.cfg.Duties {
 		list = append(list, duty{d.Name, func(ctx context.Context) (func(), error) {
 			return d.Start(ctx, Lead{asLeader{s}})

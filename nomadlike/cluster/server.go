@@ -77,6 +77,8 @@ type Config struct {
 	// ConfirmResizeAfter and UnrescueAfter are the times after which the leader confirms a resize and
 	// ends a rescue; 0 disables this.
 	ConfirmResizeAfter, UnrescueAfter time.Duration
+	// VolumeUsageInterval is how often the leader records the traffic of volumes; 0 is never.
+	VolumeUsageInterval time.Duration
 	// KeepDeleted, if set, returns a time. Instances that were deleted after it are kept even if
 	// KeepFinished has passed.
 	KeepDeleted func(r state.Reader, now structs.Time) structs.Time

@@ -219,7 +219,8 @@ type Console interface {
 	ConsoleEndpoint(ctx context.Context, req *ConsoleEndpointRequest) (*ConsoleEndpoint, error)
 }
 
-// Introspection measures guests. The agent does not call VolumeUsage and HostStats yet.
+// Introspection measures guests. The counters of VolumeUsage may begin at 0 with each start of a
+// guest. The agent does not call HostStats yet.
 type Introspection interface {
 	Diagnostics(ctx context.Context, ref *InstanceRef) (*Diagnostics, error)
 	VolumeUsage(ctx context.Context) ([]*VolumeUsage, error)

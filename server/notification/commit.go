@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -111,6 +113,7 @@ var translators = map[string]func(c *translation, e *event.Event){
 	"hosts":           hostChanged,
 	"usage_audits":    usageAudited,
 	"image_cachings":  imageCachingChanged,
+	"volume_traffic":  trafficMeasured,
 }
 
 // change translates the change at a position of the commit.
@@ -163,6 +166,8 @@ func key(v any) string {
 		return fmt.Sprintf("%d/%d/%s", v.Begin, v.End, v.HostID)
 	case *instances.ImageCaching:
 		return v.ID
+	case *volumes.Traffic:
+		return string(v.ID)
 	}
 	return ""
 }
@@ -205,6 +210,11 @@ func (c *translation) emit(t draft) {
 		ProjectID: t.project, UserID: t.user, MessageID: messageID(c.cluster, about, c.index, c.position, t.event)}
 	if t.failed {
 		n.Priority = Error
+	}
+	if id := text(dataOf(t.payload)["uuid"]); strings.HasPrefix(t.event, "instance.") {
+		if _, ins := c.instance(structs.InstanceID(id)); ins != nil {
+			n.imageProps = ins.ImageProps
+		}
 	}
 	c.out = append(c.out, n)
 }

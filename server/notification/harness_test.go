@@ -210,6 +210,7 @@ func (w *harness) script(words string) {
 
 // steps are the commands of scripts that are not operations.
 var steps = map[string]func(w *harness){
+	"traffic": func(w *harness) { w.measure("compute", 0) },
 	"host": func(w *harness) {
 		h := w.core.AddHost("compute")
 		w.core.Write(func(tx *state.Txn) {

@@ -1,5 +1,5 @@
 // Package notification builds Nova's versioned notifications from committed state changes and
-// delivers them to webhooks and message brokers.
+// delivers them to webhooks, message brokers and the log, where a sink may want them unversioned.
 //
 // Translate is a pure function: the same changes give the same notifications, with the same message
 // ids, on every server and on every replay. Runner delivers on the leader: at least once, in order
@@ -47,6 +47,8 @@ type Notification struct {
 	// owner of the instance or server group; empty for flavors, hosts and aggregates
 	ProjectID structs.ProjectID `json:"-"`
 	UserID    structs.UserID    `json:"-"` // owner of the keypair, or creator of the instance
+
+	imageProps map[string]string // of the instance, for the unversioned format
 }
 
 // Bytes returns the notification as JSON with sorted keys, so that equal notifications have equal

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 )
 
 // volumePayload adds the volume that the operation attaches or detaches.
@@ -57,4 +58,24 @@ func (c *translation) disks(ins *instances.Instance) []*volumes.Attachment {
 		}
 	}
 	return disks
+}
+
+const volumeUsageEvent = "volume.usage"
+
+// trafficMeasured reports the totals of a volume.
+func trafficMeasured(c *translation, e *event.Event) {
+	t, ok := e.Entity.(*volumes.Traffic)
+	if !ok || e.Deleted {
+		return
+	}
+	ins := instances.GetInstance(c.reader, t.InstanceID)
+	if ins == nil {
+		return
+	}
+	c.emit(draft{event: volumeUsageEvent, publisher: publisher(binaryCompute, c.hostName(t.HostID)), when: t.At,
+		project: ins.ProjectID, user: ins.UserID, payload: object("VolumeUsagePayload", "1.0", map[string]any{
+			"volume_id": string(t.VolumeID), "instance_uuid": string(ins.ID), "project_id": string(ins.ProjectID),
+			"user_id": string(ins.UserID), "availability_zone": orNil(ins.Zone), "last_refreshed": payloadTime(t.At),
+			"reads": t.Total.Reads, "read_bytes": t.Total.ReadBytes, "writes": t.Total.Writes,
+			"write_bytes": t.Total.WriteBytes})})
 }

@@ -1,6 +1,7 @@
 package notification
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -9,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
@@ -74,4 +76,32 @@ func TestSnapshotOfVolumesIsAnnounced(t *testing.T) {
 	w.collect()
 	require.Equal(t, []string{"instance.snapshot.start", "instance.snapshot.end"}, w.events())
 	require.Equal(t, "new", w.sent[1].Payload[keyData].(map[string]any)["snapshot_image_id"])
+}
+
+// measure reports that the guest has read n sectors of its volume since its start.
+func (w *harness) measure(host string, n int64) {
+	must(w.t, fsmtest.Propose(w.core, volumes.TrafficRecord, &volumes.TrafficRequest{Now: w.tick(),
+		HostID: instances.HostByName(w.core.Stale(), host).ID, Samples: []volumes.TrafficSample{
+			{InstanceID: w.id, VolumeID: "v", Counters: volumes.Counters{Reads: n, ReadBytes: 512 * n}}}}))
+	w.collect()
+}
+
+func TestVolumeUsageAddsUpAcrossStarts(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	w.script("host create attach_volume")
+	w.core.AddHost("other")
+	for _, c := range []struct {
+		host        string
+		reads, want int64
+	}{{"compute", 5, 5}, {"compute", 8, 8}, {"other", 100, 8}, {"compute", -1, 8}, {"compute", 2, 10}} {
+		w.measure(c.host, c.reads)
+		payload := w.last("volume.usage").in(Unversioned).Payload
+		require.Equal(t, []any{c.want, 512 * c.want, "p"},
+			[]any{payload["reads"], payload["read_bytes"], payload["tenant_id"]})
+	}
+	w.script("detach_volume")
+	require.True(t, slices.ContainsFunc(slices.Concat(w.commits...), func(e event.Event) bool {
+		return e.Table == "volume_traffic" && e.Deleted
+	}))
 }

@@ -241,7 +241,10 @@ func (w *worker) translate(core Core, commit []event.Event) (list []Notification
 // deliver sends the notifications of one commit in order. It returns false if ctx ended first.
 func (w *worker) deliver(ctx context.Context, list []Notification) bool {
 	for i := range list {
-		n := &list[i]
+		n := list[i].in(w.route.Format)
+		if n == nil {
+			continue
+		}
 		// After a restart, entries are applied in other batches than before, so a commit can
 		// contain entries from before the cursor. Skip them.
 		if n.Entry > w.settled.Load() && w.route.wants(n.EventType) && !w.deliverWithRetry(ctx, n) {

@@ -50,6 +50,7 @@ var sampleScripts = map[string]string{
 	"instance-volume_swap-error":      "host create swap_volume!swap",
 	"instance-volume_detach-start":    "host create attach_volume detach_volume",
 	"instance-volume_detach-end":      "host create attach_volume detach_volume",
+	"volume-usage":                    "host create attach_volume traffic",
 	"instance-exists":                 "host create rebuild",
 	"instance-lock":                   "host create lock", "instance-lock-with-reason": "host create lock-reason",
 	"instance-unlock":      "host create lock unlock",

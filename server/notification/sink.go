@@ -28,6 +28,7 @@ type Route struct {
 	// Events are patterns of event types in the syntax of path.Match, for example "instance.*". An
 	// empty list matches all events.
 	Events []string
+	Format Format // Events match its names
 }
 
 // CheckPattern returns an error if pattern is malformed.

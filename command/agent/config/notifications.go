@@ -19,9 +19,22 @@ type Notifications struct {
 	// 28th, the month of a year). At the end of each period the cluster sends `instance.exists` for
 	// every instance that existed in it, and `GET /os-instance_usage_audit_log` lists it. Without a
 	// period there is no audit: Nova's `instance_usage_audit = false`.
-	UsageAuditPeriod string    `hcl:"usage_audit_period,optional"`
-	Webhooks         []Webhook `hcl:"webhook,block" json:"webhooks"`
-	AMQP             []AMQP    `hcl:"amqp,block"`
+	UsageAuditPeriod string `hcl:"usage_audit_period,optional"`
+	// How often `volume.usage` is sent for each volume of a running guest: at least `1s`, or `0s`
+	// for never. Nova's `volume_usage_poll_interval`.
+	VolumeUsageInterval time.Duration `hcl:"volume_usage_interval,optional" default:"0s" min:"0s"`
+	Webhooks            []Webhook     `hcl:"webhook,block" json:"webhooks"`
+	AMQP                []AMQP        `hcl:"amqp,block"`
+	Logs                []LogSink     `hcl:"log,block" json:"logs"`
+}
+
+// LogSink is a log block: the leader writes notifications to its log, at the level `info` or `error`.
+type LogSink struct {
+	Name string `hcl:"name,label"`
+	// Patterns of event types, for example `instance.*` or `*.error`.
+	Events []string `hcl:"events,optional" unset:"all"`
+	// `versioned`, or `unversioned` for the `compute.instance.*` events that Ceilometer reads.
+	Format string `hcl:"format,optional" default:"versioned"`
 }
 
 // Webhook is a webhook block: a URL that notifications are posted to.
@@ -37,6 +50,8 @@ type Webhook struct {
 	SecretFile string `hcl:"secret_file,optional" json:"-"`
 	// Patterns of event types, for example `instance.*` or `*.error`.
 	Events []string `hcl:"events,optional" unset:"all"`
+	// `versioned`, or `unversioned` for the `compute.instance.*` events that Ceilometer reads.
+	Format string `hcl:"format,optional" default:"versioned"`
 	// Time limit of one attempt to deliver.
 	Timeout time.Duration `hcl:"timeout,optional" default:"10s" min:"100ms"`
 }
@@ -54,12 +69,14 @@ type AMQP struct {
 	Exchange string `hcl:"exchange,optional" default:"nova"`
 	// Routing keys and queues are named by a topic, a dot and the priority. The agent declares and
 	// binds the queues.
-	Topics []string `hcl:"topics,optional" default:"versioned_notifications"`
+	Topics []string `hcl:"topics,optional" unset:"versioned_notifications, or notifications if unversioned"`
 	// Exchange and queues survive a restart of the broker: oslo.messaging's `amqp_durable_queues`.
 	// The consumers must declare them the same way.
 	Durable bool `hcl:"durable,optional"`
 	// Patterns of event types, for example `instance.*` or `*.error`.
 	Events []string `hcl:"events,optional" unset:"all"`
+	// `versioned`, or `unversioned` for the `compute.instance.*` events that Ceilometer reads.
+	Format string `hcl:"format,optional" default:"versioned"`
 	// Time limit of one attempt to deliver, with connecting and the broker's confirmation.
 	Timeout time.Duration `hcl:"timeout,optional" default:"10s" min:"100ms"`
 }
@@ -78,21 +95,29 @@ func (r *resolver) notifications() {
 			r.errorf(path+".usage_audit_period", "%v", err)
 		}
 	}
+	if every := n.VolumeUsageInterval; every > 0 && every < time.Second {
+		r.errorf(path+".volume_usage_interval", "invalid interval %s (want at least 1s, or 0s)", every)
+	}
 	for i := range n.Webhooks {
 		w := &n.Webhooks[i]
 		own := r.labelled(path+".webhook", w.Name)
 		w.URL = r.sinkURL(own, w.URL, w.URLFile, notification.CheckWebhookURL)
 		w.Secret = r.secret(own, "secret", w.Secret, w.SecretFile)
-		r.patterns(own, w.Events)
+		r.route(own, w.Events, w.Format)
 	}
 	for i := range n.AMQP {
 		b := &n.AMQP[i]
 		own := r.labelled(path+".amqp", b.Name)
 		b.URL = r.sinkURL(own, b.URL, b.URLFile, notification.CheckAMQPURL)
-		if len(b.Topics) == 0 {
+		if len(b.Topics) == 0 && notification.Format(b.Format) == notification.Unversioned {
+			b.Topics = []string{"notifications"}
+		} else if len(b.Topics) == 0 {
 			b.Topics = []string{"versioned_notifications"}
 		}
-		r.patterns(own, b.Events)
+		r.route(own, b.Events, b.Format)
+	}
+	for _, l := range n.Logs {
+		r.route(r.labelled(path+".log", l.Name), l.Events, l.Format)
 	}
 }
 
@@ -111,7 +136,11 @@ func (r *resolver) sinkURL(path, value, file string, check func(string) error) s
 	return url
 }
 
-func (r *resolver) patterns(path string, patterns []string) {
+// route checks the settings that all sinks have.
+func (r *resolver) route(path string, patterns []string, format string) {
+	if f := notification.Format(format); f != notification.Versioned && f != notification.Unversioned {
+		r.errorf(JoinPath(path, "format"), `invalid format %q (want "versioned" or "unversioned")`, format)
+	}
 	for _, p := range patterns {
 		if p == "" || notification.CheckPattern(p) != nil {
 			r.errorf(JoinPath(path, "events"), `invalid pattern %q (want, for example, "instance.*" or "*.error")`, p)

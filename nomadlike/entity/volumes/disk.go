@@ -337,6 +337,7 @@ func FailDisk(tx *state.Txn, a *Attachment, cause, detail string, now structs.Ti
 // else depends on it. A volume that was never placed is always deleted.
 func RemoveDisk(tx *state.Txn, a *Attachment, remove bool, now structs.Time) {
 	attachmentTable.Delete(tx, string(a.ID))
+	trafficTable.Delete(tx, string(a.ID))
 	if a.External {
 		releaseExternal(tx, a.ID, remove)
 		return

@@ -323,12 +323,14 @@ server {
     enabled                = false
     notify_on_state_change = "vm_and_task_state"
     usage_audit_period     = "month@15"
+    volume_usage_interval  = "10m"
 
     webhook "audit" {
       url     = "https://user:hunter2@hooks.example.org/kilonova"
       secret  = "hunter2"
       events  = ["instance.*", "*.error"]
       timeout = "3s"
+      format  = "unversioned"
     }
 
     webhook "files" {
@@ -345,7 +347,13 @@ server {
       timeout  = "4s"
     }
 
+    log "errors" {
+      events = ["*.error"]
+      format = "unversioned"
+    }
+
     amqp "files" {
+      format   = "unversioned"
       url_file = "DIR/amqp.url"
     }
   }

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json"
+	"net/http"
 	"net/url"
 )
 
@@ -97,4 +99,26 @@ func (c *Client) Instances(ctx context.Context, f InstanceFilter) ([]Instance, e
 // Instance returns an instance by its id.
 func (c *Client) Instance(ctx context.Context, id string) (instance Instance, err error) {
 	return instance, c.get(ctx, "/v1/instances/"+url.PathEscape(id), nil, &instance)
+}
+
+// ChangeImageProperties sets image properties, such as hw_machine_type, for the next start of a stopped
+// or shelved instance. An empty value removes a property. For administrators.
+func (c *Client) ChangeImageProperties(ctx context.Context, id string, changes map[string]string) error {
+	body, _ := json.Marshal(map[string]any{"changes": changes}) // strings cannot fail
+	return c.putInstance(ctx, id, "image-properties", body)
+}
+
+// RefreshVolume has the next start of a stopped or shelved instance get a new attachment for a volume of
+// an external Cinder. For administrators.
+func (c *Client) RefreshVolume(ctx context.Context, id, volumeID string) error {
+	return c.putInstance(ctx, id, "volumes/"+url.PathEscape(volumeID)+"/refresh", nil)
+}
+
+// putInstance sends a request below an instance, whose answer has no body.
+func (c *Client) putInstance(ctx context.Context, id, path string, body []byte) error {
+	response, err := c.do(ctx, http.MethodPut, "/v1/instances/"+url.PathEscape(id)+"/"+path, nil, body)
+	if err != nil {
+		return err
+	}
+	return response.Body.Close()
 }

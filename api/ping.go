@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 )
@@ -28,9 +27,5 @@ func (c *Client) PingAll(ctx context.Context, allProjects bool) (all []Liveness,
 
 // ResetNetwork has the host of an instance plug its ports anew. For administrators.
 func (c *Client) ResetNetwork(ctx context.Context, instanceID string) error {
-	response, err := c.do(ctx, http.MethodPut, "/v1/instances/"+url.PathEscape(instanceID)+"/reset-network", nil, nil)
-	if err != nil {
-		return err
-	}
-	return response.Body.Close()
+	return c.putInstance(ctx, instanceID, "reset-network", nil)
 }

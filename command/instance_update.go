@@ -27,13 +27,17 @@ func init() {
 		})
 	})
 	register(func() *definition {
-		c := &instanceUpdate{metadata: keyValues{}}
-		d := instanceChange{verb: "update", synopsis: "Change security groups, metadata and tags", flags: c.flags,
-			ask: c.ask, prose: "Changes the security groups, the metadata and the tags of instances, also of running " +
-				"ones. Each option may be given several times.\n\n" +
+		c := &instanceUpdate{metadata: keyValues{}, properties: keyValues{}}
+		d := instanceChange{verb: "update", synopsis: "Change security groups, metadata, tags and hardware",
+			flags: c.flags, ask: c.ask,
+			prose: "Changes the security groups, the metadata and the tags of instances, also of running " +
+				"ones. Each option may be given several times. Administrators can also change the machine type " +
+				"and image properties of stopped or shelved instances, and refresh their volumes, for the next " +
+				"start.\n\n" +
 				"    kilonova instance update -add-security-group web -meta tier=front one two"}.command()
 		d.check = func() error {
-			return usageIf(len(c.metadata)+len(slices.Concat(c.join, c.leave, c.unset, c.tag, c.untag)) == 0,
+			return usageIf(len(c.metadata)+len(c.properties)+
+				len(slices.Concat(c.join, c.leave, c.unset, c.tag, c.untag, c.refresh)) == 0,
 				"nothing to change (want one of the options)")
 		}
 		return d
@@ -41,8 +45,8 @@ func init() {
 }
 
 type instanceUpdate struct {
-	join, leave, unset, tag, untag texts
-	metadata                       keyValues
+	join, leave, unset, tag, untag, refresh texts
+	metadata, properties                    keyValues
 }
 
 func (c *instanceUpdate) flags(set *flag.FlagSet) {
@@ -52,9 +56,25 @@ func (c *instanceUpdate) flags(set *flag.FlagSet) {
 	set.Var(&c.unset, "remove-meta", "Remove the metadata with this `KEY`")
 	set.Var(&c.tag, "tag", "Add a `TAG`")
 	set.Var(&c.untag, "remove-tag", "Remove a `TAG`")
+	set.Func("machine-type", "Set the machine `TYPE`, such as q35 or pc-q35-7.2", func(name string) error {
+		c.properties["hw_machine_type"] = name
+		return nil
+	})
+	set.Var(c.properties, "image-property", "Set an image property, `KEY=VALUE`; an empty value removes it")
+	set.Var(&c.refresh, "refresh-volume", "Replace the attachment of the volume with this `ID` in an external Cinder")
 }
 
 func (c *instanceUpdate) ask(ctx context.Context, q *request, i record) (err error) {
+	if len(c.properties) > 0 {
+		if err := q.connection.native.ChangeImageProperties(ctx, i.text("id"), c.properties); err != nil {
+			return err
+		}
+	}
+	for _, volume := range c.refresh {
+		if err := q.connection.native.RefreshVolume(ctx, i.text("id"), volume); err != nil {
+			return err
+		}
+	}
 	for n, group := range slices.Concat(c.join, c.leave) {
 		joins := n < len(c.join)
 		if !joins || idPrefix.MatchString(group) { // the Compute API gives no name to the shared group of a stranger

@@ -304,7 +304,8 @@ func stepStart(ctx context.Context, j *job) (instances.PowerState, error) {
 }
 
 // redefine has the driver apply its present settings to a guest that is about to start, which also ends
-// a rescue that has failed halfway. If the driver refuses the settings, the guest starts as it was.
+// a rescue that has failed halfway. If the driver refuses the settings, the guest starts as it was,
+// unless an operator has asked for other hardware.
 func (j *job) redefine(ctx context.Context) error {
 	err := j.r.cfg.Driver.Redefine(ctx, j.spec())
 	switch {
@@ -312,6 +313,9 @@ func (j *job) redefine(ctx context.Context) error {
 		j.dropRescueDrive()
 		return j.renewPorts(ctx)
 	case errors.Is(err, driver.ErrInvalid) || errors.Is(err, driver.ErrConflict):
+		if j.work.Instance.Remodelled {
+			return err
+		}
 		j.r.cfg.Logger.Warn("guest keeps its old definition", "instance_id", j.work.Instance.ID, "error", err)
 	case !errors.Is(err, driver.ErrNotSupported) && !errors.Is(err, driver.ErrNotFound):
 		return err

@@ -83,3 +83,14 @@ func TestHardRebootGoesOnOnlyAfterARefusedDefinition(t *testing.T) {
 		require.Equal(t, fails, next(t, g.outcomes).Error != "", kind)
 	}
 }
+
+func TestRemodelledGuestDoesNotStartAsItWas(t *testing.T) {
+	t.Parallel()
+	g := newRig(t, noImages{}, 0)
+	g.r.cfg.Driver = undefinable{g.d, driver.KindInvalid}
+	w := work("a", instances.OpStart, instances.StepStart)
+	w.Instance.Remodelled = true
+	g.r.Do(w)
+	require.NotEmpty(t, next(t, g.outcomes).Error)
+	require.Zero(t, g.d.count("start"))
+}

@@ -182,3 +182,14 @@ func TestTranslatedErrors(t *testing.T) {
 	require.Contains(t, r.request("POST /ui/session", `{"user": "demo", "password": "wrong"}`, german).body,
 		"requires authentication")
 }
+
+func TestRateLimitsSpareRevocations(t *testing.T) {
+	t.Parallel()
+	r := startAgent(t, "server {\n api { rate_limits = { DELETE = 1 } }\n}")
+	demo := r.tokenOf("demo")
+	for _, want := range []int{http.StatusNotFound, http.StatusTooManyRequests} {
+		require.Equal(t, want, r.request("DELETE /compute/v2.1/os-keypairs/none", "", demo).status)
+	}
+	got := r.request("DELETE /identity/v3/auth/tokens", "", demo, strings.Replace(demo, "Auth", "Subject", 1))
+	require.Equal(t, http.StatusNoContent, got.status, got.body)
+}

@@ -12,15 +12,20 @@ func TestTrustedFilter(t *testing.T) {
 		return func(h *instances.Host) { h.SetAttestation(&instances.Attestation{Verdict: v}) }
 	}
 	const name = "TrustedFilter"
+	why := func(has, wants string) string {
+		return "host-1: its attestation is " + has + `, and the flavor wants "` + wants + `"`
+	}
 	trusted := specs(specTrust, "trusted")
 	runFilterCases(t, []filterCase{
 		{name: "trusted", host: is(instances.Trusted), request: trusted},
-		{name: "untrusted", host: is(instances.Untrusted), request: trusted, refused: name},
-		{name: "never verified", request: trusted, refused: name},
-		{name: "listed", request: trusted, filters: []string{name}, refused: name},
+		{name: "untrusted", host: is(instances.Untrusted), request: trusted, refused: name,
+			why: why("untrusted", "trusted")},
+		{name: "never verified", request: trusted, refused: name, why: why("unknown", "trusted")},
+		{name: "listed", request: trusted, filters: []string{name}, refused: name, why: why("unknown", "trusted")},
 		{name: "no extra spec", host: is(instances.Untrusted), filters: []string{name}},
 		{name: "wants untrusted", host: is(instances.Untrusted), request: specs(specTrust, "untrusted")},
-		{name: "too trusted", host: is(instances.Trusted), request: specs(specTrust, "untrusted"), refused: name},
+		{name: "too trusted", host: is(instances.Trusted), request: specs(specTrust, "untrusted"), refused: name,
+			why: why("trusted", "untrusted")},
 		{name: "by trait", host: is(instances.Trusted), request: specs("trait:"+instances.TraitTrusted, "required")},
 	})
 }

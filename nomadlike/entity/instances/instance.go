@@ -201,6 +201,9 @@ type Instance struct {
 	Lifecycle Lifecycle `codec:"life,omitempty" since:"12"`
 	// RescuedAt is 0 unless the instance is in rescue; see RescuedSince.
 	RescuedAt structs.Time `codec:"resc,omitempty" since:"15"`
+	// Remodelled is set from an operator's change of ImageProps until the instance is active. Meanwhile
+	// the guest must not start with its old definition.
+	Remodelled bool `codec:"remod,omitempty" since:"15"`
 }
 
 // RescuedSince returns when a rescued instance has entered the rescue. For a rescue from before
@@ -209,7 +212,7 @@ func (i *Instance) RescuedSince() structs.Time { return cmp.Or(i.RescuedAt, i.Up
 
 // enterState updates the fields that follow from a new VMState.
 func (i *Instance) enterState(r state.Reader) {
-	i.RescuedAt = 0
+	i.RescuedAt, i.Remodelled = 0, i.Remodelled && i.VM != VMActive
 	if i.VM == VMRescued && settings.Reached(r, fsm.FormatRemaining) {
 		i.RescuedAt = i.UpdatedAt
 	}

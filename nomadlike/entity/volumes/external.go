@@ -184,6 +184,23 @@ func followHosts(tx *state.Txn, a *Attachment) {
 	})
 }
 
+// Disconnect ends all connections of an instance's external volume, which no guest may be using. The
+// leader replaces their attachments with a reservation.
+func Disconnect(tx *state.Txn, instance structs.InstanceID, volume structs.VolumeID) error {
+	switch a := DiskOf(tx, instance, volume); {
+	case a == nil:
+		return structs.Errorf(structs.KindNotFound, "Instance %s has no volume %s.", instance, volume)
+	case !a.External:
+		return structs.Errorf(structs.KindConflict, "Volume %s has no stored connection: each start connects it anew.",
+			volume)
+	case a.Disk.Pending != nil || GetExternalDisk(tx, a.ID).Swap != nil:
+		return structs.Errorf(structs.KindConflict, "Volume %s is being attached, detached or swapped.", volume)
+	default:
+		changeExternal(tx, a.ID, func(d *ExternalDisk) { d.Connections = nil })
+		return nil
+	}
+}
+
 // releaseExternal has the leader remove what the external service has of a disk.
 func releaseExternal(tx *state.Txn, id structs.AttachmentID, remove bool) {
 	changeExternal(tx, id, func(d *ExternalDisk) {

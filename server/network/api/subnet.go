@@ -69,8 +69,13 @@ func subnetAttributes() []subnetAttribute {
 		{name: "ipv6_address_mode", use: creates | sorts, def: unset, filter: exactly,
 			get: func(_ view, s *entity) any { return orNull(s.AddressMode) },
 			set: with(mode, func(s *spec, m networks.IPv6Mode) { s.Subnet.AddressMode = m })},
-		{name: "ipv6_project_addresses", use: creates | updates, def: false,
-			get: func(_ view, s *entity) any { return s.ProjectAddresses },
+		{name: "ipv6_project_addresses", use: creates | updates | sparse, def: false, // not of Neutron
+			get: func(_ view, s *entity) any {
+				if s.ProjectAddresses {
+					return true
+				}
+				return nil
+			},
 			set: with(boolean, func(s *spec, on bool) { s.Subnet.ProjectAddresses = on })},
 		{name: "shared", use: hidden, filter: asBool, get: func(v view, s *entity) any {
 			return networks.NetworkSharing.With(v, networks.GetNetwork(v, s.NetworkID), v.caller.ProjectID)

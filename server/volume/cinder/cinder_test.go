@@ -213,6 +213,25 @@ func TestLostAttachmentIsReplaced(t *testing.T) {
 	w.requireCinder(w.at(id))
 }
 
+func TestRefreshReplacesTheAttachment(t *testing.T) {
+	t.Parallel()
+	w, ctx := newWorld(t), t.Context()
+	id := w.boot(rootFromImage)
+	root := w.root(id)
+	attachment := func() string { return volumes.GetExternalDisk(w.core.Stale(), root.ID).AttachmentID() }
+	require.True(t, structs.IsKind(w.RefreshVolume(ctx, admin, id, root.VolumeID), structs.KindConflict))
+	for _, settle := range []func(){w.rest, func() {}} {
+		old := attachment()
+		w.must(w.Stop(ctx, alice, id))
+		require.Error(t, w.RefreshVolume(ctx, alice, id, root.VolumeID))
+		require.NoError(t, w.RefreshVolume(ctx, admin, id, root.VolumeID))
+		settle()
+		w.must(w.Start(ctx, alice, id))
+		w.requireCinder(w.at(id))
+		require.NotEqual(t, old, attachment())
+	}
+}
+
 // A user can delete the reservation of a shelved instance, and transfer its volume.
 func TestVolumeOfAnotherProjectIsLeftAlone(t *testing.T) {
 	t.Parallel()

@@ -87,7 +87,7 @@ func (w *world) rest() {
 // step connects the volumes that a host needs for a step, and returns the step's error.
 func (w *world) step(op *instances.Operation) string {
 	needs := []instances.StepName{instances.StepImage, instances.StepAttach, instances.StepImport, instances.StepReturn,
-		instances.StepCheckDestination, instances.StepReboot, instances.StepSwap}
+		instances.StepCheckDestination, instances.StepReboot, instances.StepSwap, instances.StepStart}
 	for _, d := range volumes.GuestDisks(w.core.Stale(), op.InstanceID, op.Args.VolumeID) {
 		if !slices.Contains(needs, op.Step) {
 			break

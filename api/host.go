@@ -30,6 +30,7 @@ type Host struct {
 	Zone               string            `json:"zone"`
 	Addr               string            `json:"addr"` // of RPC
 	AgentVersion       string            `json:"agent_version"`
+	Format             uint32            `json:"format"` // newest log format that its agent knows; 0 below 3
 	Epoch              uint64            `json:"epoch"`  // of its lease
 	Status             string            `json:"status"` // up, suspect, down
 	StatusReason       string            `json:"status_reason"`

@@ -27,6 +27,15 @@ func (c *Client) Peers(ctx context.Context) ([]Peer, error) {
 	return list[Peer](ctx, c, "/v1/operator/raft/peers", nil, "peers")
 }
 
+// LogFormat returns the log format that the cluster uses.
+func (c *Client) LogFormat(ctx context.Context) (uint32, error) {
+	var answer struct {
+		Format uint32 `json:"format"`
+	}
+	err := c.get(ctx, "/v1/operator/raft/peers", nil, &answer)
+	return answer.Format, err
+}
+
 // RemovePeer removes a lost server from Raft. It fails with 409 for the leader, for a server that
 // is alive and, without force, if no majority of the remaining servers is alive. For
 // administrators.

@@ -25,7 +25,7 @@ const (
 	ExitDone        = 0
 	ExitFailed      = 1
 	ExitUsage       = 2
-	ExitWaiting     = 3 // a deployment waits for a person, or a plan has changes
+	ExitWaiting     = 3 // a deployment waits for a person, a plan has changes, or a check has warnings
 	ExitInterrupted = 130
 )
 

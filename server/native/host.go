@@ -58,7 +58,7 @@ func viewHost(h *instances.Host) *hostView {
 	}
 	cpu, memory := measuredUse(h)
 	return &hostView{Host: api.Host{ID: string(h.ID), Name: h.Name, Zone: h.Zone, Addr: h.RPCAddr,
-		AgentVersion: h.Version, Epoch: h.Epoch, Status: string(h.Status),
+		AgentVersion: h.Version, Format: uint32(h.Format), Epoch: h.Epoch, Status: string(h.Status),
 		StatusReason: h.StatusReason, StatusAt: stamp(h.StatusAt), Disabled: h.Disabled,
 		DisabledReason: h.DisabledReason, ForcedDown: h.ForcedDown,
 		SelfFences: h.StopsGuests(), Fence: viewFence(h.Fence), Attestation: viewAttestation(h.Attestation),

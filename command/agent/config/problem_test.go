@@ -50,6 +50,11 @@ var refusals = []struct {
 		[]string{`invalid address "ns"`, `invalid zone "a..b"`, "invalid secret (want base64"}},
 	{"rate limits", strings.TrimSuffix(serverBase, "}\n") + "api { rate_limits = { GET = 0, get = 1 } }\n}",
 		[]string{"invalid limit GET = 0", "invalid limit get = 1"}},
+	{"attestation", strings.TrimSuffix(serverBase, "}\n") +
+		"attestation {\ncommand = [\"verify\"]\nurl = \"http://a/{host}\"\nttl = \"1m\"\n}\n}",
+		[]string{"ttl 1m0s is too short", "invalid command", "invalid URL"}},
+	{"format of a sink", strings.TrimSuffix(serverBase, "}\n") +
+		"notifications {\nlog \"a\" { format = \"both\" }\n}\n}", []string{`invalid format "both"`}},
 	{"origins", strings.TrimSuffix(serverBase, "}\n") + "api { allowed_origins = [\"*\", \"https://a/\"] }\n}",
 		[]string{`invalid origin "*"`, `invalid origin "https://a/"`}},
 	{"mode of the rebalancer", strings.TrimSuffix(serverBase, "}\n") + "rebalance { mode = \"on\" }\n}",

@@ -28,7 +28,9 @@ type Traffic struct {
 	At         structs.Time         `codec:"t"`
 }
 
-var trafficTable = state.NewTable("volume_traffic", func(v *Traffic) []string { return []string{string(v.ID)} }).Packed()
+var trafficTable = state.NewTable("volume_traffic", func(v *Traffic) []string {
+	return []string{string(v.ID)}
+}).Packed()
 
 // TrafficQuery is the message of Client.VolumeTraffic, whose answer is a HostTraffic.
 type TrafficQuery struct {

@@ -387,6 +387,8 @@ export interface Host {
   /** of RPC */
   addr: string;
   agent_version: string;
+  /** newest log format that its agent knows; 0 below 3 */
+  format: number;
   /** of its lease */
   epoch: number;
   /** up, suspect, down */
@@ -400,6 +402,8 @@ export interface Host {
   self_fences: boolean;
   /** nil without proof that it is off */
   fence: Fence | null;
+  /** nil until a verifier was asked */
+  attestation: Attestation | null;
   schedulable: boolean;
   unschedulable_why: string;
   driver: string;
@@ -434,6 +438,18 @@ export interface Host {
   updated_at: Time;
   create_index: number;
   modify_index: number;
+}
+
+/** Attestation is what a verifier has said of a host since its agent has started. */
+export interface Attestation {
+  /** trusted, untrusted or unknown */
+  verdict: string;
+  reason: string;
+  /** of the verdict */
+  at: Time;
+  expires_at: Time;
+  /** why the last attempt gave no verdict */
+  error: string;
 }
 
 /** FailedCheck is something that a host needs and lacks. */

@@ -47,7 +47,17 @@ func (s *Server) leaderDuties() []duty {
 		{"volume-repair", s.periodic("volume-repair", 10*time.Second, nil, s.repairVolumes)},
 		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},
+		{"resize-confirmer", s.periodic("resize-confirmer", timeoutPeriod, nil, func(ctx context.Context) error {
+			return s.confirmResizes(ctx, s.cfg.ConfirmResizeAfter)
+		})},
+		{"rescue-timeouts", s.periodic("rescue-timeouts", timeoutPeriod, nil, func(ctx context.Context) error {
+			return s.endRescues(ctx, s.cfg.UnrescueAfter)
+		})},
+		{"verdict-expiry", s.periodic("verdict-expiry", time.Second, nil, s.expireVerdicts)},
 		{"reaper", s.startReaper},
+	}
+	if every := s.cfg.VolumeUsageInterval; every > 0 {
+		list = append(list, duty{"volume-usage", s.periodic("volume-usage", every, nil, s.measureVolumes)})
 	}
 	for _, d := range s.cfg.Duties {
 		list = append(list, duty{d.Name, func(ctx context.Context) (func(), error) {

@@ -17,6 +17,8 @@ server {
   token_ttl               = "2h"
   reclaim_interval        = "24h"
   shelved_offload_after   = "48h"
+  resize_confirm_window   = "12h"
+  rescue_timeout          = "6h"
   auto_evacuate           = false
   lease_ttl               = "40s"
   heartbeat_interval      = "9s"
@@ -32,6 +34,17 @@ server {
   memory_limit_mib        = 4096
   policy_file             = "DIR/policy.yaml"
   policy_lenient          = true
+
+  attestation {
+    url       = "https://keylime.example.org:8881/v2.1/agents/{host}"
+    ca_file   = "/etc/kilonova/keylime-ca.pem"
+    cert_file = "/etc/kilonova/keylime.pem"
+    key_file  = "/etc/kilonova/keylime.key"
+    command   = []
+    interval  = "30s"
+    ttl       = "2m"
+    timeout   = "5s"
+  }
 
   fence "host-1" {
     type            = "redfish"
@@ -311,12 +324,14 @@ server {
     enabled                = false
     notify_on_state_change = "vm_and_task_state"
     usage_audit_period     = "month@15"
+    volume_usage_interval  = "10m"
 
     webhook "audit" {
       url     = "https://user:hunter2@hooks.example.org/kilonova"
       secret  = "hunter2"
       events  = ["instance.*", "*.error"]
       timeout = "3s"
+      format  = "unversioned"
     }
 
     webhook "files" {
@@ -333,7 +348,13 @@ server {
       timeout  = "4s"
     }
 
+    log "errors" {
+      events = ["*.error"]
+      format = "unversioned"
+    }
+
     amqp "files" {
+      format   = "unversioned"
       url_file = "DIR/amqp.url"
     }
   }

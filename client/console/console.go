@@ -43,13 +43,13 @@ func (d *Dialer) Open(ctx context.Context, req *consolestream.Request,
 	switch kind := driver.ConsoleKind(req.Kind); {
 	case kind == driver.ConsoleSerial:
 		conn, err = g.serial.attach(ctx, e)
-	case kind == driver.ConsoleVNC:
+	case kind == driver.ConsoleVNC, kind == driver.ConsoleMKS && e.WebSocketURL != "":
 		conn, err = d.dialVNC(ctx, e)
 	case kind == driver.ConsoleSPICE && e.Password == "":
 		conn, err = dial(ctx, e)
 	default:
 		err = structs.Errorf(structs.KindNotSupported,
-			"cannot relay this %s console (want vnc, serial, or spice without a password)", kind)
+			"cannot relay this %s console (want vnc, serial, mks on a WebSocket, or spice without a password)", kind)
 	}
 	if err != nil {
 		release()
@@ -95,6 +95,9 @@ type session struct {
 func (s *session) Close() error { return s.close() }
 
 func dial(ctx context.Context, e *driver.ConsoleEndpoint) (net.Conn, error) {
+	if e.WebSocketURL != "" {
+		return dialWebSocket(ctx, e)
+	}
 	network, addr := "unix", e.Socket
 	if addr == "" {
 		if e.Port == 0 {

@@ -32,7 +32,7 @@ const rfbVersion = "RFB 003.008\n"
 // certificates stay on the host.
 func (d *Dialer) dialVNC(ctx context.Context, e *driver.ConsoleEndpoint) (net.Conn, error) {
 	h := &handshake{password: e.Password}
-	if d.VeNCrypt != nil && e.Socket == "" {
+	if d.VeNCrypt != nil && e.Socket == "" && e.WebSocketURL == "" {
 		config, err := d.VeNCrypt()
 		if err != nil {
 			return nil, fmt.Errorf("VeNCrypt: %w", err)

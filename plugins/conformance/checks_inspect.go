@@ -23,7 +23,8 @@ func checkEndpoint(s *session) {
 			continue
 		}
 		require.NoError(s, err, "%s console", kind)
-		require.True(s, at.Socket != "" || at.Host != "" && at.Port > 0, "the %s console has an address: %+v", kind, at)
+		require.True(s, at.Socket != "" || at.WebSocketURL != "" || at.Host != "" && at.Port > 0,
+			"the %s console has an address: %+v", kind, at)
 		had = append(had, kind)
 	}
 	require.NotEmpty(s, had, "a driver with ConsoleEndpoint has a console of some kind")

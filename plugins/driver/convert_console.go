@@ -36,6 +36,8 @@ func consoleEndpointToProto(in *ConsoleEndpoint) *driverpb.ConsoleEndpointRespon
 		Password: in.Password,
 
 		Preconnection: in.Preconnection,
+		WebSocketUrl:  in.WebSocketURL,
+		Thumbprint:    in.Thumbprint,
 	}
 }
 
@@ -51,5 +53,7 @@ func consoleEndpointFromProto(in *driverpb.ConsoleEndpointResponse) *ConsoleEndp
 		Password: in.Password,
 
 		Preconnection: in.Preconnection,
+		WebSocketURL:  in.WebSocketUrl,
+		Thumbprint:    in.Thumbprint,
 	}
 }

@@ -30,6 +30,7 @@ func (c Consoles) withBuiltIn(root string) *Consoles {
 		c.VNCURL = cmp.Or(c.VNCURL, root+"/console/vnc?path=console/vnc")
 		c.SPICEURL = cmp.Or(c.SPICEURL, root+"/console/spice")
 		c.SerialURL = cmp.Or(c.SerialURL, webSocketURL(root)+"/console/serial")
+		c.MKSURL = cmp.Or(c.MKSURL, root+"/console/mks")
 	}
 	return &c
 }

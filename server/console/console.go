@@ -1,8 +1,8 @@
 // Package console serves the consoles of guests below /console: pages for browsers, and WebSockets
 // that carry the bytes of VNC, SPICE or a serial port.
 //
-// /console/vnc, /console/spice and /console/serial are both a page and a WebSocket. The only
-// credential is the console token in the query, or in a cookie. It is never logged.
+// /console/vnc, /console/mks, /console/spice and /console/serial are both a page and a WebSocket. The
+// only credential is the console token in the query, or in a cookie. It is never logged.
 package console
 
 import (
@@ -87,7 +87,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.setHeaders(w.Header(), name)
-	isConsole := name == "vnc" || name == "spice" || name == "serial"
+	isConsole := speaksVNC(name) || name == "spice" || name == "serial"
 	switch {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")

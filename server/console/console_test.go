@@ -412,6 +412,8 @@ func TestPages(t *testing.T) {
 	policy := response.Header.Get("Content-Security-Policy")
 	require.True(t, strings.HasSuffix(policy, "frame-ancestors 'self' https://horizon.example"), policy)
 	require.NotContains(t, policy, "unsafe")
+	_, body = w.get("/console/mks")
+	require.Equal(t, "page", body)
 	_, body = w.get("/console/serial")
 	require.Contains(t, body, "make build")
 	_, body = w.get("/console/session?token=" + w.token("vnc", readOnly))

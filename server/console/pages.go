@@ -41,6 +41,9 @@ func (h *handler) setHeaders(header http.Header, name string) {
 }
 
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request, kind string) {
+	if speaksVNC(kind) {
+		kind = "vnc"
+	}
 	page, err := fs.ReadFile(h.files, kind+".html")
 	if err != nil {
 		http.Error(w, notBuilt, http.StatusNotImplemented)

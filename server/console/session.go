@@ -85,7 +85,7 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 
 // relay copies in both directions, and calls end when one of them stops.
 func relay(v io.ReadWriter, guest io.ReadWriter, t *instances.ConsoleToken, end func(error)) {
-	if t.Kind == "vnc" && greetVNC(v) != nil {
+	if speaksVNC(t.Kind) && greetVNC(v) != nil {
 		end(endViewer)
 		return
 	}
@@ -94,13 +94,13 @@ func relay(v io.ReadWriter, guest io.ReadWriter, t *instances.ConsoleToken, end 
 		end(endGuest)
 	}()
 	switch {
-	case !t.ReadOnly && t.Kind == "vnc":
+	case !t.ReadOnly && speaksVNC(t.Kind):
 		if initSharedVNC(guest, v) == nil {
 			_, _ = io.Copy(guest, v)
 		}
 	case !t.ReadOnly:
 		_, _ = io.Copy(guest, v)
-	case t.Kind == "vnc":
+	case speaksVNC(t.Kind):
 		_ = copyReadOnlyVNC(guest, v)
 	default:
 		_, _ = io.Copy(io.Discard, v)

@@ -9,6 +9,9 @@ import (
 // securityNone is the only security type that viewers are offered: the token has authenticated them.
 const securityNone = 1
 
+// speaksVNC reports whether a kind of console uses RFB. VMware's WebMKS does.
+func speaksVNC(kind string) bool { return kind == "vnc" || kind == "mks" }
+
 // greetVNC is the server's side of the RFB handshake (RFC 6143) up to the viewer's ClientInit.
 func greetVNC(v io.ReadWriter) error {
 	if _, err := io.WriteString(v, "RFB 003.008\n"); err != nil {

@@ -13,8 +13,8 @@ import (
 
 // Consoles is the consoles block within server.
 type Consoles struct {
-	// Servers serve VNC, SPICE and serial consoles at `/console`. If false, only the types with a URL
-	// below are available.
+	// Servers serve VNC, WebMKS, SPICE and serial consoles at `/console`. If false, only the types with a
+	// URL below are available.
 	BuiltIn bool `hcl:"built_in,optional" default:"true"`
 	// Scheme and host at which browsers reach `/console`, for example those of a load balancer that
 	// ends TLS, or of `kilonova console-proxy`.
@@ -43,7 +43,7 @@ type Consoles struct {
 	SPICEDirectURL string `hcl:"spice_direct_url,optional"`
 	// `ws://` or `wss://` URL of an external serial proxy: `[serial_console]base_url`.
 	SerialURL string `hcl:"serial_url,optional"`
-	// `http://` or `https://` URL of `webmks`: `[mks]mksproxy_base_url`.
+	// `http://` or `https://` URL of an external page for `webmks`: `[mks]mksproxy_base_url`.
 	MKSURL string `hcl:"mks_url,optional"`
 	// How long a console's URL opens new sessions: `[consoleauth]token_ttl`.
 	TokenTTL time.Duration `hcl:"token_ttl,optional" default:"10m" min:"1s"`

@@ -4897,6 +4897,8 @@ type ConsoleEndpointResponse struct {
 	Password      string                 `protobuf:"bytes,4,opt,name=password,proto3" json:"password,omitempty"`
 	TlsPort       int64                  `protobuf:"varint,5,opt,name=tls_port,json=tlsPort,proto3" json:"tls_port,omitempty"`
 	Preconnection string                 `protobuf:"bytes,6,opt,name=preconnection,proto3" json:"preconnection,omitempty"`
+	WebSocketUrl  string                 `protobuf:"bytes,7,opt,name=web_socket_url,json=webSocketUrl,proto3" json:"web_socket_url,omitempty"`
+	Thumbprint    string                 `protobuf:"bytes,8,opt,name=thumbprint,proto3" json:"thumbprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4969,6 +4971,20 @@ func (x *ConsoleEndpointResponse) GetTlsPort() int64 {
 func (x *ConsoleEndpointResponse) GetPreconnection() string {
 	if x != nil {
 		return x.Preconnection
+	}
+	return ""
+}
+
+func (x *ConsoleEndpointResponse) GetWebSocketUrl() string {
+	if x != nil {
+		return x.WebSocketUrl
+	}
+	return ""
+}
+
+func (x *ConsoleEndpointResponse) GetThumbprint() string {
+	if x != nil {
+		return x.Thumbprint
 	}
 	return ""
 }
@@ -6177,14 +6193,18 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16ConsoleEndpointRequest\x12\x1f\n" +
 	"\vinstance_id\x18\x01 \x01(\tR\n" +
 	"instanceId\x12\x12\n" +
-	"\x04kind\x18\x02 \x01(\tR\x04kind\"\xb6\x01\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\"\xfc\x01\n" +
 	"\x17ConsoleEndpointResponse\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\x03R\x04port\x12\x16\n" +
 	"\x06socket\x18\x03 \x01(\tR\x06socket\x12\x1a\n" +
 	"\bpassword\x18\x04 \x01(\tR\bpassword\x12\x19\n" +
 	"\btls_port\x18\x05 \x01(\x03R\atlsPort\x12$\n" +
-	"\rpreconnection\x18\x06 \x01(\tR\rpreconnection\"\xb8\x02\n" +
+	"\rpreconnection\x18\x06 \x01(\tR\rpreconnection\x12$\n" +
+	"\x0eweb_socket_url\x18\a \x01(\tR\fwebSocketUrl\x12\x1e\n" +
+	"\n" +
+	"thumbprint\x18\b \x01(\tR\n" +
+	"thumbprint\"\xb8\x02\n" +
 	"\x13DiagnosticsResponse\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12%\n" +
 	"\x0euptime_seconds\x18\x02 \x01(\x03R\ruptimeSeconds\x12/\n" +

@@ -375,6 +375,7 @@ func TestBuiltInConsoles(t *testing.T) {
 	for _, c := range []struct{ protocol, kind, want string }{
 		{"vnc", "novnc", `"https://c/console/vnc?path=console%2Fvnc%3Ftoken%3D`},
 		{"serial", "serial", `"wss://c/console/serial?token=`},
+		{"mks", "webmks", `"https://c/console/mks?token=`},
 		{"spice", "spice-html5", `"https://other/spice?token=`},
 		{"spice", "spice-direct", "Unavailable console type spice-direct."},
 	} {

@@ -1,0 +1,170 @@
+package vmware
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/vmware/govmomi/fault"
+	"github.com/vmware/govmomi/object"
+	"github.com/vmware/govmomi/view"
+	"github.com/vmware/govmomi/vim25/mo"
+	"github.com/vmware/govmomi/vim25/types"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// recordKey is the advanced setting of a VM that has its record, as JSON. A guest cannot change it.
+const recordKey = "kilonova.record"
+
+// record marks a VM as a guest.
+type record struct {
+	Instance string `json:"instance"`
+	// UUID is the VM's instance UUID. A clone has the record too, but another UUID, and is no guest.
+	UUID       string            `json:"uuid"`
+	Stage      stage             `json:"stage"`
+	Operation  string            `json:"operation"`
+	Generation uint64            `json:"generation"`
+	Ports      map[string]string `json:"ports"`      // port id to MAC address
+	CardModel  string            `json:"card_model"` // the image's hw_vif_model
+}
+
+type stage string
+
+const (
+	stageImporting stage = "importing"
+	stageReady     stage = "ready"
+	stageKept      stage = "kept" // destroyed, except for its disks
+)
+
+const incomplete = "the import of the guest's disks has not ended"
+
+func (r record) option() []types.BaseOptionValue {
+	text, _ := json.Marshal(r) // has only strings and numbers
+	return []types.BaseOptionValue{&types.OptionValue{Key: recordKey, Value: string(text)}}
+}
+
+// guest is a VM as it was at the start of a call.
+type guest struct {
+	record
+	cluster *cluster
+	vm      *object.VirtualMachine
+	state   mo.VirtualMachine // has guestProperties
+}
+
+var guestProperties = []string{"name", "summary.runtime", "config.instanceUuid", "config.extraConfig",
+	"config.version", "config.hardware.numCPU", "config.hardware.memoryMB"}
+
+// guestOf returns nil for a VM that the driver has not made.
+func (c *cluster) guestOf(vm mo.VirtualMachine) *guest {
+	if vm.Config == nil {
+		return nil
+	}
+	g := &guest{cluster: c, vm: object.NewVirtualMachine(c.client, vm.Self), state: vm}
+	text, _ := object.OptionValueList(vm.Config.ExtraConfig).GetString(recordKey)
+	if json.Unmarshal([]byte(text), &g.record) != nil || g.UUID == "" || g.UUID != vm.Config.InstanceUuid {
+		return nil
+	}
+	return g
+}
+
+// here reports whether the guest is in the cluster of the call. The folder has those of all clusters.
+func (g *guest) here() bool { return g.cluster.has(g.state) }
+
+func (c *cluster) has(vm mo.VirtualMachine) bool {
+	return vm.Summary.Runtime.Host != nil && slices.Contains(c.machines, *vm.Summary.Runtime.Host)
+}
+
+// folderVMs returns all VMs in the folder and below it.
+func (c *cluster) folderVMs(ctx context.Context) (vms []mo.VirtualMachine, err error) {
+	kinds := []string{"VirtualMachine"}
+	cleanup, cancel := detached(ctx)
+	defer cancel()
+	folder, err := view.NewManager(c.client).CreateContainerView(ctx, c.folder, kinds, true)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = folder.Destroy(cleanup) }() // or else it ends with the session
+	err = folder.Retrieve(ctx, kinds, guestProperties, &vms)
+	return vms, err
+}
+
+// guests returns those of the cluster, except for the kept ones.
+func (c *cluster) guests(ctx context.Context) (all []*guest, err error) {
+	vms, err := c.folderVMs(ctx)
+	for _, vm := range vms {
+		if g := c.guestOf(vm); g != nil && g.here() && g.Stage != stageKept {
+			all = append(all, g)
+		}
+	}
+	return all, err
+}
+
+// find returns the guest of an instance in this cluster, or nil.
+func (c *cluster) find(ctx context.Context, id string) (*guest, error) {
+	if known, ok := c.vcenter.vms.Load(id); ok {
+		var vm mo.VirtualMachine
+		err := c.get(ctx, known.(reference), &vm, guestProperties...)
+		if err != nil && !fault.Is(err, &types.ManagedObjectNotFound{}) {
+			return nil, err
+		}
+		if g := c.guestOf(vm); g != nil && g.here() && g.Instance == id {
+			return g, nil
+		}
+		c.vcenter.vms.Delete(id)
+	}
+	vms, err := c.folderVMs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, vm := range vms {
+		if g := c.guestOf(vm); g != nil && g.here() && g.Instance == id {
+			c.vcenter.vms.Store(id, vm.Self)
+			return g, nil
+		}
+		if vm.Config == nil && c.has(vm) && strings.HasPrefix(vm.Name, id+"-") {
+			err = driver.Errorf(driver.KindUnavailable, "vCenter cannot read the VM %s", vm.Name)
+		}
+	}
+	return nil, err
+}
+
+// reconfigure changes the VM and writes its record, in one task.
+func (g *guest) reconfigure(ctx context.Context, change types.VirtualMachineConfigSpec) error {
+	change.ExtraConfig = g.option()
+	return await(ctx, "change the VM", func(ctx context.Context) (*object.Task, error) {
+		return g.vm.Reconfigure(ctx, change)
+	})
+}
+
+func (g *guest) power() driver.PowerState {
+	switch g.state.Summary.Runtime.PowerState {
+	case types.VirtualMachinePowerStatePoweredOn:
+		return driver.PowerRunning
+	case types.VirtualMachinePowerStateSuspended:
+		return driver.PowerSuspended
+	}
+	return driver.PowerShutdown
+}
+
+func (d *Driver) status(g *guest) (*driver.InstanceStatus, error) {
+	seen, err := d.seen.Generation(g.Instance)
+	config, runtime := g.state.Config, g.state.Summary.Runtime
+	st := &driver.InstanceStatus{InstanceID: g.Instance, Power: g.power(), Generation: max(seen, g.Generation),
+		OperationID: g.Operation, VCPUs: int(config.Hardware.NumCPU), MemoryMiB: int64(config.Hardware.MemoryMB),
+		HypervisorName: g.state.Name, MachineType: config.Version}
+	switch {
+	case g.Stage == stageImporting: // the agent takes the operation's id as proof of a whole import
+		st.OperationID, st.Damage = "", incomplete
+	case st.Power == driver.PowerRunning && runtime.BootTime != nil:
+		st.StartedAt = *runtime.BootTime
+	case st.Power == driver.PowerShutdown && runtime.CleanPowerOff != nil && !*runtime.CleanPowerOff:
+		st.Reason = driver.ReasonPowerCut
+	}
+	for _, port := range slices.Sorted(maps.Keys(g.Ports)) {
+		st.Devices = append(st.Devices, *g.device(port))
+	}
+	return st, err
+}

@@ -1,0 +1,91 @@
+package vmware
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/vmware/govmomi/object"
+	"github.com/vmware/govmomi/vim25/types"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// The values of image properties in lower case, with govmomi's names. "" is the default.
+var (
+	firmwares = map[string]string{"": "bios", "bios": "bios", "uefi": "efi"}
+	diskBuses = map[string]string{"": "scsi", "scsi": "scsi"}
+	adapters  = map[string]string{"": "lsilogic", "lsilogic": "lsilogic", "lsilogicsas": "lsilogic-sas",
+		"buslogic": "buslogic", "paravirtual": "pvscsi"}
+	cardModels = map[string]string{"": "vmxnet3", "vmxnet3": "vmxnet3", "virtualvmxnet3": "vmxnet3", "e1000": "e1000",
+		"virtuale1000": "e1000", "e1000e": "e1000e", "virtuale1000e": "e1000e"}
+)
+
+// choose looks up the value of an image property.
+func choose(key, value string, choices map[string]string) (string, error) {
+	if name, ok := choices[strings.ToLower(value)]; ok {
+		return name, nil
+	}
+	return "", driver.Errorf(driver.KindInvalid, "invalid %s %q for VMware (want one of %s)", key, value,
+		strings.Join(slices.Sorted(maps.Keys(choices))[1:], ", "))
+}
+
+// checkFlavor refuses what a VM of this driver cannot have. Another host may.
+func checkFlavor(spec *driver.InstanceSpec) error {
+	var lacks string
+	switch {
+	case len(spec.Ephemerals()) > 0 || spec.SwapMiB > 0:
+		lacks = "ephemeral or swap disks"
+	case spec.Key != nil:
+		lacks = "encrypted disks or a TPM"
+	case spec.Placement != nil:
+		lacks = "pinned CPUs, NUMA cells, huge pages or devices of the host"
+	case spec.Kernel != nil || spec.Image != nil && spec.Image.DiskFormat == "iso":
+		lacks = "a kernel or a CD to boot from"
+	case spec.Properties()["os_secure_boot"] == "required" || spec.ExtraSpecs["os:secure_boot"] == "required":
+		lacks = "Secure Boot"
+	case spec.ExtraSpecs["vmware:storage_policy"] != "":
+		lacks = "storage policies"
+	default:
+		return nil
+	}
+	return driver.Errorf(driver.KindNotSupported, "guests on VMware cannot have %s", lacks)
+}
+
+// hardware returns the configuration of a new VM, and its devices: a controller with the disks.
+func hardware(spec *driver.InstanceSpec, disks []*disk) (config types.VirtualMachineConfigSpec,
+	devices object.VirtualDeviceList, err error) {
+	property := func(key string, choices map[string]string) string {
+		name, wrong := choose(key, spec.Properties()[key], choices)
+		err = cmp.Or(err, wrong)
+		return name
+	}
+	config = types.VirtualMachineConfigSpec{NumCPUs: int32(spec.VCPUs), MemoryMB: spec.MemoryMiB,
+		GuestId:  cmp.Or(spec.Properties()["vmware_ostype"], string(types.VirtualMachineGuestOsIdentifierOtherGuest64)),
+		Firmware: property("hw_firmware_type", firmwares), Version: spec.ExtraSpecs["vmware:hw_version"]}
+	if strings.HasPrefix(spec.MachineType, "vmx-") {
+		config.Version = spec.MachineType
+	}
+	if uuid.Validate(spec.InstanceID) == nil {
+		config.Uuid = spec.InstanceID // the guest reads it from its firmware
+	}
+	property("hw_disk_bus", diskBuses)
+	adapter := property("vmware_adaptertype", adapters)
+	if err != nil {
+		return config, nil, err
+	}
+	controller, err := devices.CreateSCSIController(adapter)
+	if err != nil {
+		return config, nil, err
+	}
+	devices = append(devices, controller)
+	for unit, d := range disks {
+		devices = append(devices, &types.VirtualDisk{CapacityInKB: d.capacity >> 10, VirtualDevice: types.VirtualDevice{
+			Key: devices.NewKey(), ControllerKey: controller.GetVirtualDevice().Key, UnitNumber: new(int32(unit)),
+			Backing: &types.VirtualDiskFlatVer2BackingInfo{DiskMode: string(types.VirtualDiskModePersistent),
+				ThinProvisioned: new(true)}}})
+	}
+	return config, devices, nil
+}

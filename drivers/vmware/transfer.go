@@ -1,0 +1,203 @@
+package vmware
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/vmware/govmomi/nfc"
+	"github.com/vmware/govmomi/object"
+	"github.com/vmware/govmomi/vim25/mo"
+	"github.com/vmware/govmomi/vim25/soap"
+	"github.com/vmware/govmomi/vim25/types"
+	"github.com/vmware/govmomi/vmdk"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// disk is a VMDK file of the type streamOptimized, the only one that a lease takes.
+type disk struct {
+	path     string
+	capacity int64 // bytes
+}
+
+// prepareDisks returns the root disk, and the config drive unless that is "". It converts them into dir.
+func prepareDisks(ctx context.Context, dir, root, configDrive string) ([]*disk, error) {
+	first, err := openDisk(root)
+	if errors.Is(err, vmdk.ErrInvalidFormat) {
+		first, err = convert(ctx, root, diskFormat, filepath.Join(dir, "root"))
+	}
+	if err != nil || configDrive == "" {
+		return []*disk{first}, err
+	}
+	second, err := convert(ctx, configDrive, "raw", filepath.Join(dir, "config-drive"))
+	return []*disk{first, second}, err
+}
+
+func openDisk(path string) (*disk, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := vmdk.Seek(f)
+	if info == nil { // an error with info is about the descriptor, which vSphere judges
+		return nil, err
+	}
+	return &disk{path, info.Capacity}, nil
+}
+
+func convert(ctx context.Context, from, format, to string) (*disk, error) {
+	out, err := exec.CommandContext(ctx, "qemu-img", "convert", "-f", format, "-O", "vmdk", "-o",
+		"subformat=streamOptimized", from, to).CombinedOutput()
+	switch {
+	case errors.Is(err, exec.ErrNotFound):
+		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (package qemu-utils)")
+	case err != nil:
+		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return openDisk(to)
+}
+
+// importVM makes a VM on an ESXi host, and uploads its disks. After an error vCenter deletes the VM.
+func (c *cluster) importVM(ctx context.Context, config types.VirtualMachineConfigSpec, machine reference,
+	disks []*disk) (vm reference, err error) {
+	begin := func(ctx context.Context) (*nfc.Lease, error) {
+		return object.NewResourcePool(c.client, c.pool).ImportVApp(ctx,
+			&types.VirtualMachineImportSpec{ConfigSpec: config}, object.NewFolder(c.client, c.folder),
+			object.NewHostSystem(c.client, machine))
+	}
+	err = withLease(ctx, begin, func(info *nfc.LeaseInfo) error {
+		vm = info.Entity
+		for unit, d := range disks {
+			to, err := diskURL(info, unit)
+			if err != nil {
+				return err
+			}
+			if err := c.client.UploadFile(ctx, d.path, to, &soap.Upload{Method: http.MethodPost,
+				Type: "application/x-vnd.vmware-streamVmdk"}); err != nil {
+				return fmt.Errorf("cannot upload a disk: %w", err)
+			}
+		}
+		return nil
+	})
+	return vm, err
+}
+
+// leaseRenewal is well below the five minutes after which vCenter ends a lease without progress.
+const leaseRenewal = 30 * time.Second
+
+// withLease runs transfer while it holds the lease that begin returns.
+func withLease(ctx context.Context, begin func(context.Context) (*nfc.Lease, error),
+	transfer func(*nfc.LeaseInfo) error) error {
+	// A lease whose answer is not awaited could not be aborted, and would block the VM for minutes.
+	held, cancel := detached(ctx)
+	defer cancel()
+	lease, err := begin(held)
+	if err != nil {
+		return err
+	}
+	info, err := lease.Wait(held, nil)
+	if err == nil {
+		done := make(chan struct{})
+		var renewing sync.WaitGroup
+		renewing.Go(func() {
+			for {
+				select {
+				case <-time.After(leaseRenewal):
+					_ = lease.Progress(ctx, 0) // the transfer fails if the lease ends
+				case <-done:
+					return
+				}
+			}
+		})
+		err = transfer(info)
+		close(done)
+		renewing.Wait()
+	}
+	if err != nil {
+		_ = lease.Abort(held, nil) // or else it expires
+		return err
+	}
+	return lease.Complete(held)
+}
+
+// diskURL returns the URL of the disk with a unit number. Its key is like /vm-7/VirtualLsiLogicController0:1.
+func diskURL(info *nfc.LeaseInfo, unit int) (*url.URL, error) {
+	for i, d := range info.DeviceUrl {
+		if d.Disk != nil && *d.Disk && strings.HasSuffix(cmp.Or(d.Key, d.ImportKey), fmt.Sprint(":", unit)) {
+			return info.Items[i].URL, nil
+		}
+	}
+	return nil, fmt.Errorf("the lease has no disk with the unit number %d", unit)
+}
+
+// snapshotName is that of the snapshots which exist while a disk is exported.
+const snapshotName = "kilonova-export"
+
+// Snapshot implements driver.Driver.
+func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
+	if req.Format != diskFormat {
+		return driver.Errorf(driver.KindInvalid, "invalid snapshot format %q (want %s)", req.Format, diskFormat)
+	}
+	return d.change(ctx, req.InstanceRef, func(g *guest) error { return g.export(ctx, req.Path, req.Quiesce) })
+}
+
+// export writes the root disk to path, which appears when it is whole.
+func (g *guest) export(ctx context.Context, path string, quiesce bool) (err error) {
+	cleanup, cancel := detached(ctx)
+	defer cancel()
+	defer func() { err = cmp.Or(err, g.removeSnapshots(cleanup)) }()
+	task, err := g.vm.CreateSnapshot(ctx, snapshotName, "", false, quiesce)
+	if err != nil {
+		return err
+	}
+	result, err := task.WaitForResult(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot take a snapshot: %w", err)
+	}
+	snapshot, _ := result.Result.(reference)
+	partial := path + ".partial"
+	defer os.Remove(partial)
+	begin := func(ctx context.Context) (*nfc.Lease, error) { return g.vm.ExportSnapshot(ctx, &snapshot) }
+	err = withLease(ctx, begin, func(info *nfc.LeaseInfo) error {
+		from, err := diskURL(info, 0)
+		if err != nil {
+			return err
+		}
+		return g.cluster.client.DownloadFile(ctx, partial, from, nil)
+	})
+	if err != nil {
+		return fmt.Errorf("cannot download the root disk: %w", err)
+	}
+	return os.Rename(partial, path)
+}
+
+// removeSnapshots removes those of exports, also of earlier ones that were interrupted, and no others.
+func (g *guest) removeSnapshots(ctx context.Context) error {
+	var vm mo.VirtualMachine
+	if err := g.cluster.get(ctx, g.vm.Reference(), &vm, "snapshot"); err != nil || vm.Snapshot == nil {
+		return err
+	}
+	for rest := vm.Snapshot.RootSnapshotList; len(rest) > 0; rest = append(rest[1:], rest[0].ChildSnapshotList...) {
+		if rest[0].Name != snapshotName {
+			continue
+		}
+		if err := await(ctx, "remove a snapshot", func(ctx context.Context) (*object.Task, error) {
+			return g.vm.RemoveSnapshot(ctx, rest[0].Snapshot.Value, false, new(true))
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

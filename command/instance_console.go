@@ -29,6 +29,8 @@ func init() {
 			prose: "Prints the output of the guest on its serial console, as far as the host keeps it. With -f " +
 				"the command prints new output until it is interrupted.\n\n" +
 				"With -attach the terminal becomes the guest's serial console, until you press Ctrl-].\n\n" +
+				"With -listen a VNC viewer can connect to a port of this machine, until you press Ctrl-C. The port " +
+				"asks for no password, so other users of the machine can use it too. A unix socket is yours alone.\n\n" +
 				"With -url the command prints the URL of a console for a browser. Anyone who has the URL can use " +
 				"the console, until it expires or you run the command with -revoke.\n\n" +
 				"With -rdp the command prints where a Hyper-V host offers the screen of the guest. That is for " +
@@ -45,23 +47,25 @@ type instanceConsole struct {
 	follow                        bool
 	attach, url, revoke, readOnly bool
 	rdp                           bool
-	protocol                      string
+	protocol, listen              string
 }
 
 func (c *instanceConsole) flags(set *flag.FlagSet) {
 	set.IntVar(&c.lines, "n", 0, "Print only the last `LINES`; 0 prints all")
 	set.BoolVar(&c.follow, "f", false, "Follow: print new output as it appears")
 	set.BoolVar(&c.attach, "attach", false, "Connect the terminal to the serial console; Ctrl-] leaves")
+	set.StringVar(&c.listen, "listen", "",
+		"Serve the screen to VNC viewers at `ADDR`: PORT on 127.0.0.1, HOST:PORT, or the path of a unix socket")
 	set.BoolVar(&c.url, "url", false, "Print the URL of a console for a browser")
 	set.StringVar(&c.protocol, "protocol", "", "With -url: the console's `PROTOCOL`, vnc (default), serial or spice")
-	set.BoolVar(&c.readOnly, "read-only", false, "With -attach or -url: the server drops all input")
+	set.BoolVar(&c.readOnly, "read-only", false, "With -attach, -listen or -url: the server drops all input")
 	set.BoolVar(&c.rdp, "rdp", false, "Print the address of the RDP console, and a command that opens it")
 	set.BoolVar(&c.revoke, "revoke", false, "Make all console URLs of the instance invalid, and end their sessions")
 }
 
 func (c *instanceConsole) check() error {
 	modes := 0
-	for _, chosen := range []bool{c.follow || c.lines != 0, c.attach, c.url, c.rdp, c.revoke} {
+	for _, chosen := range []bool{c.follow || c.lines != 0, c.attach, c.listen != "", c.url, c.rdp, c.revoke} {
 		if chosen {
 			modes++
 		}
@@ -70,9 +74,11 @@ func (c *instanceConsole) check() error {
 	case c.lines < 0:
 		return usagef("invalid -n %d (want a number of lines, or 0 for all)", c.lines)
 	case modes > 1:
-		return usagef("-attach, -url, -rdp and -revoke exclude each other, -f and -n")
-	case c.readOnly && !c.attach && !c.url:
-		return usagef("-read-only needs -attach or -url")
+		return usagef("-attach, -listen, -url, -rdp and -revoke exclude each other, -f and -n")
+	case c.readOnly && !c.attach && c.listen == "" && !c.url:
+		return usagef("-read-only needs -attach, -listen or -url")
+	case c.listen != "" && attach.ListenAddress(c.listen) == nil:
+		return usagef("invalid -listen %q (want 5900, 127.0.0.1:5900, or a path such as ./vnc.sock)", c.listen)
 	case c.protocol != "" && !c.url:
 		return usagef("-protocol needs -url")
 	case !slices.Contains([]string{"", "vnc", "serial", "spice"}, c.protocol):
@@ -97,11 +103,13 @@ func (c *instanceConsole) run(ctx context.Context, s *session, args []string) er
 	if err != nil {
 		return err
 	}
+	remote := attach.Session{API: connection.native, HTTP: &connection.provider.HTTPClient, In: s.In, Out: s.Out,
+		Err: s.Err, ReadOnly: c.readOnly}
 	switch {
 	case c.attach:
-		terminal := attach.Session{API: connection.native, HTTP: &connection.provider.HTTPClient, In: s.In, Out: s.Out,
-			Err: s.Err, ReadOnly: c.readOnly}
-		return terminal.Run(ctx, server.ID)
+		return remote.Run(ctx, server.ID)
+	case c.listen != "":
+		return remote.Listen(ctx, server.ID, attach.ListenAddress(c.listen))
 	case c.revoke:
 		return connection.native.RevokeConsoles(ctx, server.ID)
 	case c.rdp:

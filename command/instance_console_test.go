@@ -4,6 +4,9 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +28,66 @@ func (echoingGuests) OpenConsole(context.Context, *consolestream.Request) (io.Re
 	here, guest := net.Pipe()
 	go func() { _, _ = io.Copy(guest, io.MultiReader(strings.NewReader("login: "), guest)) }()
 	return here, nil
+}
+
+func TestConsoleForVNCViewers(t *testing.T) {
+	c := newCloud(t)
+	c.login()
+	c.core.AddHost("h1")
+	c.work()
+	c.upload("disk")
+	require.Equal(t, 0, run(t, "instance", "run", "-flavor", "1", "-image", "disk", "one").code)
+	require.Equal(t, ExitFailed, run(t, "instance", "console", "-listen", "0", "one").code, "a guest without a screen")
+	for _, wrong := range [][]string{{"vnc"}, {"65536"}, {"name.example:5900"}, {"0", "-attach"}} {
+		require.Equal(t, 2, run(t, slices.Concat([]string{"instance", "console", "-listen"}, wrong,
+			[]string{"one"})...).code, wrong)
+	}
+	c.core.Endpoint = func(*instances.Instance, string) (*instances.ConsoleEndpoint, error) {
+		return &instances.ConsoleEndpoint{}, nil
+	}
+	for network, address := range map[string]string{"tcp": ":0", "unix": filepath.Join(t.TempDir(), "s")} {
+		var out, errs safeBuffer
+		ctx, interrupt := context.WithCancel(t.Context())
+		ended := make(chan int)
+		go func() {
+			ended <- Main(ctx, Env{Out: &out, Err: &errs}, []string{"instance", "console", "-listen", address, "one"})
+		}()
+		require.Eventually(t, func() bool { return out.String() != "" }, time.Minute, time.Millisecond)
+		view := func() net.Conn {
+			conn, err := net.Dial(network, strings.TrimSpace(out.String()))
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = conn.Close() })
+			require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+			for _, step := range [][2]string{{"", "RFB 003.008\n"}, {"RFB 003.008\n", "\x01\x01"},
+				{"\x01", "\x00\x00\x00\x00login: "}, {"\x01keys", "\x01keys"}} {
+				_, err := io.WriteString(conn, step[0])
+				require.NoError(t, err)
+				answer := make([]byte, len(step[1]))
+				_, err = io.ReadFull(conn, answer)
+				require.NoError(t, err, errs.String())
+				require.Equal(t, step[1], string(answer))
+			}
+			return conn
+		}
+		require.NoError(t, view().Close())
+		revoked := view()
+		require.Equal(t, ExitDone, run(t, "instance", "console", "-revoke", "one").code)
+		_, err := io.ReadAll(revoked)
+		require.NoError(t, err)
+		view()
+		if network == "tcp" {
+			require.Contains(t, out.String(), "127.0.0.1:")
+			require.Contains(t, errs.String(), "Every user of this machine")
+		} else if runtime.GOOS != "windows" {
+			info, err := os.Stat(address)
+			require.NoError(t, err)
+			require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
+		}
+		interrupt()
+		require.Equal(t, ExitDone, <-ended, errs.String())
+		require.NoFileExists(t, address)
+		require.Empty(t, slices.Collect(instances.ConsoleTokens(c.core.Stale())))
+	}
 }
 
 func TestRDPConsole(t *testing.T) {

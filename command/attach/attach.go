@@ -1,4 +1,4 @@
-// Package attach connects a terminal to the serial console of an instance.
+// Package attach connects a terminal to the serial console of an instance, and VNC viewers to its screen.
 package attach
 
 import (
@@ -22,7 +22,7 @@ import (
 // EscapeKey is Ctrl-], which leaves the console.
 const EscapeKey = 0x1d
 
-// Session has what Run needs.
+// Session has what Run and Listen need.
 type Session struct {
 	API      *api.Client
 	HTTP     *http.Client // for the WebSocket
@@ -34,16 +34,12 @@ type Session struct {
 // Run connects to the serial console of the instance with an id. It returns nil after EscapeKey or
 // when ctx ends, and an error with the reason if the server ends the session.
 func (s *Session) Run(ctx context.Context, id string) error {
-	console, err := s.API.CreateConsole(ctx, id, api.ConsoleRequest{Protocol: "serial", ReadOnly: s.ReadOnly})
+	address, revoke, err := s.create(ctx, id, "serial")
 	if err != nil {
 		return err
 	}
-	defer func() { // if this fails, the token expires
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
-		defer cancel()
-		_ = s.API.RevokeConsole(ctx, id, console.ID)
-	}()
-	ws, err := s.dial(ctx, console.WebSocketURL)
+	defer revoke()
+	ws, err := s.dial(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -73,6 +69,19 @@ func (s *Session) Run(ctx context.Context, id string) error {
 		}
 	}()
 	return printConsole(ctx, s.Out, ws)
+}
+
+// create returns the URL of a new console's WebSocket, and the function that revokes it.
+func (s *Session) create(ctx context.Context, id, protocol string) (address string, revoke func(), err error) {
+	console, err := s.API.CreateConsole(ctx, id, api.ConsoleRequest{Protocol: protocol, ReadOnly: s.ReadOnly})
+	if err != nil {
+		return "", nil, err
+	}
+	return console.WebSocketURL, func() { // if this fails, the token expires
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+		defer cancel()
+		_ = s.API.RevokeConsole(ctx, id, console.ID)
+	}, nil
 }
 
 // dial opens a console's WebSocket on the agent of the API client. The URL may name a proxy

@@ -34,7 +34,8 @@ func TestConsoleOnAWebSocket(t *testing.T) {
 	open := func(address, thumbprint string) (io.ReadWriteCloser, error) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel() // the session outlives it
-		return new(Dialer).Open(ctx, request("mks"), &driver.ConsoleEndpoint{WebSocketURL: address, Thumbprint: thumbprint})
+		return new(Dialer).Open(ctx, request("mks"),
+			&driver.ConsoleEndpoint{WebSocketURL: address, Thumbprint: thumbprint})
 	}
 	for _, thumbprint := range []string{fmt.Sprintf("%x", sha256.Sum256(certificate)),
 		strings.ReplaceAll(fmt.Sprintf("% X", sha1.Sum(certificate)), " ", ":")} {

@@ -27,7 +27,8 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	req *driver.ConsoleEndpointRequest) (endpoint *driver.ConsoleEndpoint, err error) {
 	err = d.read(ctx, req.InstanceID, func(g *guest) error {
 		if req.Kind != driver.ConsoleMKS && req.Kind != driver.ConsoleVNC {
-			return driver.Errorf(driver.KindNotSupported, "guests on VMware have no %s console (want mks or vnc)", req.Kind)
+			return driver.Errorf(driver.KindNotSupported, "guests on VMware have no %s console (want mks or vnc)",
+				req.Kind)
 		}
 		if g.power() != driver.PowerRunning {
 			return conflict("the guest does not run")

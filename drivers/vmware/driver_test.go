@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,6 +29,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/conformance"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
+
+const stubborn = "vmware_ostype=" + testvcenter.StubbornOS
 
 // lab is a vCenter, and the settings of drivers for it.
 type lab struct {
@@ -117,7 +118,7 @@ func next(spec *driver.InstanceSpec) driver.InstanceRef {
 func (l *lab) harness(host string) *conformance.Harness {
 	return &conformance.Harness{New: New, Config: l.json(host), Timeout: time.Minute, Parallel: 4,
 		Spec:         func(testing.TB) *driver.InstanceSpec { return l.spec() },
-		StubbornSpec: func(testing.TB) *driver.InstanceSpec { return l.spec("vmware_ostype=" + testvcenter.StubbornOS) },
+		StubbornSpec: func(testing.TB) *driver.InstanceSpec { return l.spec(stubborn) },
 		Interface:    func(testing.TB) driver.Interface { return port(testvcenter.PortGroup, 0) },
 		Peer:         func(testing.TB) *conformance.Harness { return l.harness("c1") },
 		PowerOffInside: func(t testing.TB, id string) {
@@ -136,15 +137,15 @@ func TestDisksKeepTheirContent(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "qemu-img")
 	l := newLab(t)
-	qemuImg := func(args ...string) {
+	run := func(args ...string) {
 		t.Helper()
-		out, err := exec.Command("qemu-img", args...).CombinedOutput()
+		out, err := qemuImg(l.ctx, args...)
 		require.NoError(t, err, "%s", out)
 	}
 	root, drive := l.file(bytes.Repeat([]byte("root"), 1<<16)), l.file(bytes.Repeat([]byte("data"), 1<<14))
 	spec := l.spec()
 	spec.ConfigDrivePath = drive
-	qemuImg("convert", "-f", "raw", "-O", "vmdk", root, spec.Image.Path) // monolithicSparse
+	run("convert", "-f", "raw", "-O", "vmdk", root, spec.Image.Path) // monolithicSparse
 	requireDisks := func(rootGiB int64) {
 		t.Helper()
 		disks := l.devices(spec.InstanceID, (*types.VirtualDisk)(nil))
@@ -152,8 +153,8 @@ func TestDisksKeepTheirContent(t *testing.T) {
 		slices.SortFunc(disks, func(a, b types.BaseVirtualDevice) int {
 			return int(*a.GetVirtualDevice().UnitNumber - *b.GetVirtualDevice().UnitNumber)
 		})
-		qemuImg("compare", root, l.file(l.Content(disks[0])))
-		qemuImg("compare", drive, l.file(l.Content(disks[1])))
+		run("compare", root, l.file(l.Content(disks[0])))
+		run("compare", drive, l.file(l.Content(disks[1])))
 		require.Equal(t, rootGiB<<30, disks[0].(*types.VirtualDisk).CapacityInBytes)
 	}
 	source, target, dir := l.start("c0"), l.start("c1"), t.TempDir()
@@ -165,7 +166,7 @@ func TestDisksKeepTheirContent(t *testing.T) {
 	l.Await(vm.CreateSnapshot(l.ctx, "backup", "", false, false))
 	require.NoError(t, source.Snapshot(l.ctx, &driver.SnapshotRequest{InstanceRef: next(spec), Format: "vmdk",
 		Path: dir + "/snapshot"}))
-	qemuImg("compare", root, dir+"/snapshot")
+	run("compare", root, dir+"/snapshot")
 	_, state := l.vm(spec.InstanceID)
 	require.Len(t, state.Snapshot.RootSnapshotList, 1)
 	require.Equal(t, "backup", state.Snapshot.RootSnapshotList[0].Name)
@@ -180,6 +181,19 @@ func TestDisksKeepTheirContent(t *testing.T) {
 	require.Len(t, l.VMs(), 2, "the source keeps its guest for a revert")
 	require.NoError(t, source.Destroy(l.ctx, &driver.DestroyRequest{InstanceRef: next(spec), DestroyDisks: true}))
 	requireDisks(2)
+}
+
+func TestImagesThatNameOtherFiles(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img")
+	dir := t.TempDir()
+	for _, image := range [][]string{{"flat", "-o", "subformat=monolithicFlat"}, {"child", "-b", "flat", "-F", "vmdk"}} {
+		path := filepath.Join(dir, image[0])
+		_, err := qemuImg(t.Context(), slices.Concat([]string{"create", "-f", "vmdk"}, image[1:], []string{path, "1M"})...)
+		require.NoError(t, err)
+		_, err = prepareDisks(t.Context(), dir, path, "")
+		require.ErrorIs(t, err, driver.ErrInvalid)
+	}
 }
 
 func TestOtherVMsAreLeftAlone(t *testing.T) {
@@ -273,6 +287,8 @@ func TestLostSession(t *testing.T) {
 	require.Equal(t, 4, f.Inventory.VCPUs, "two ESXi hosts")
 	require.Subset(t, f.Switches, []string{testvcenter.Switch, testvcenter.PortGroup})
 	spec := l.create(d, l.spec())
+	during, err := d.vcenter.Load().cluster(l.ctx)
+	require.NoError(t, err)
 	var manager mo.SessionManager
 	require.NoError(t, l.Admin.RetrieveOne(l.ctx, *l.Admin.ServiceContent.SessionManager, nil, &manager))
 	for _, s := range manager.SessionList {
@@ -280,7 +296,9 @@ func TestLostSession(t *testing.T) {
 			require.NoError(t, l.Admin.SessionManager.TerminateSession(l.ctx, []string{s.Key}))
 		}
 	}
-	_, err := d.Inspect(l.ctx, spec.InstanceID)
+	_, err = during.folderVMs(l.ctx)
+	require.ErrorIs(t, d.vcenter.Load().translate(l.ctx, err), driver.ErrUnavailable, "a call that has lost it")
+	_, err = d.Inspect(l.ctx, spec.InstanceID)
 	require.NoError(t, err)
 	require.Equal(t, 2, strings.Count(l.log.String(), "logged in"))
 	require.NotContains(t, l.log.String(), testvcenter.Password)
@@ -335,7 +353,7 @@ func TestLiveMigrationIsAbortedByAnotherProcess(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	source, target := l.start("c0"), l.start("c1")
-	move := &driver.MigrateRequest{InstanceRef: next(l.create(source, l.spec("vmware_ostype="+testvcenter.StubbornOS)))}
+	move := &driver.MigrateRequest{InstanceRef: next(l.create(source, l.spec(stubborn)))}
 	check, err := target.CheckMigrateDestination(l.ctx, move)
 	require.NoError(t, err)
 	move.CheckData = check.Data

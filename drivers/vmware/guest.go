@@ -9,7 +9,7 @@ import (
 
 	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/object"
-	"github.com/vmware/govmomi/view"
+	"github.com/vmware/govmomi/property"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
 
@@ -79,16 +79,28 @@ func (c *cluster) has(vm mo.VirtualMachine) bool {
 
 // folderVMs returns all VMs in the folder and below it.
 func (c *cluster) folderVMs(ctx context.Context) (vms []mo.VirtualMachine, err error) {
-	kinds := []string{"VirtualMachine"}
-	cleanup, cancel := detached(ctx)
-	defer cancel()
-	folder, err := view.NewManager(c.client).CreateContainerView(ctx, c.folder, kinds, true)
+	descend := types.SelectionSpec{Name: "descend"}
+	// The folder's own property shows a lost session or right as an error, and not as an empty list.
+	found, err := property.DefaultCollector(c.client).RetrieveProperties(ctx, types.RetrieveProperties{
+		SpecSet: []types.PropertyFilterSpec{{
+			ObjectSet: []types.ObjectSpec{{Obj: c.folder, SelectSet: []types.BaseSelectionSpec{&types.TraversalSpec{
+				SelectionSpec: descend, Type: "Folder", Path: "childEntity",
+				SelectSet: []types.BaseSelectionSpec{&descend}}}}},
+			PropSet: []types.PropertySpec{{Type: "VirtualMachine", PathSet: guestProperties},
+				{Type: "Folder", PathSet: []string{"name"}}}}}})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = folder.Destroy(cleanup) }() // or else it ends with the session
-	err = folder.Retrieve(ctx, kinds, guestProperties, &vms)
-	return vms, err
+	for _, content := range found.Returnval {
+		loaded, err := mo.ObjectContentToType(content)
+		if err != nil && !fault.Is(err, &types.ManagedObjectNotFound{}) { // deleted meanwhile
+			return nil, err
+		}
+		if vm, ok := loaded.(mo.VirtualMachine); ok {
+			vms = append(vms, vm)
+		}
+	}
+	return vms, nil
 }
 
 // guests returns those of the cluster, except for the kept ones.

@@ -199,7 +199,8 @@ func (d *Driver) AbortMigration(ctx context.Context, ref *driver.InstanceRef) er
 		}
 		// The agent would take an error for the end of the move, which goes on if it is too late to cancel it.
 		if err := task.Cancel(ctx); err != nil {
-			d.logger.Debug("move not cancelled", "instance_id", ref.InstanceID, "error", g.cluster.vcenter.translate(ctx, err))
+			d.logger.Debug("move not cancelled", "instance_id", ref.InstanceID,
+				"error", g.cluster.vcenter.translate(ctx, err))
 		}
 		return nil
 	})

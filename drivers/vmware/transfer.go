@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -35,7 +37,9 @@ type disk struct {
 func prepareDisks(ctx context.Context, dir, root, configDrive string) ([]*disk, error) {
 	first, err := openDisk(root)
 	if errors.Is(err, vmdk.ErrInvalidFormat) {
-		first, err = convert(ctx, root, diskFormat, filepath.Join(dir, "root"))
+		if err = requireOneFile(ctx, root); err == nil {
+			first, err = convert(ctx, root, diskFormat, filepath.Join(dir, "root"))
+		}
 	}
 	if err != nil || configDrive == "" {
 		return []*disk{first}, err
@@ -51,22 +55,54 @@ func openDisk(path string) (*disk, error) {
 	}
 	defer f.Close()
 	info, err := vmdk.Seek(f)
+	if info == nil && errors.Is(err, io.EOF) { // shorter than a header
+		return nil, vmdk.ErrInvalidFormat
+	}
 	if info == nil { // an error with info is about the descriptor, which vSphere judges
 		return nil, err
 	}
 	return &disk{path, info.Capacity}, nil
 }
 
+// requireOneFile refuses a user's VMDK that names other files, whose content its conversion would give to
+// the guest.
+func requireOneFile(ctx context.Context, path string) error {
+	out, err := qemuImg(ctx, "info", "--output=json", "-f", diskFormat, path)
+	if err != nil {
+		return err
+	}
+	var info struct {
+		Backing  string `json:"backing-filename"`
+		Specific struct {
+			Data struct{ Extents []struct{ Filename string } }
+		} `json:"format-specific"`
+	}
+	if err := json.Unmarshal(out, &info); err != nil {
+		return fmt.Errorf("invalid output of qemu-img: %w", err)
+	}
+	if extents := info.Specific.Data.Extents; info.Backing != "" || len(extents) != 1 || extents[0].Filename != path {
+		return driver.Errorf(driver.KindInvalid, "the image names other files (want monolithicSparse or streamOptimized)")
+	}
+	return nil
+}
+
 func convert(ctx context.Context, from, format, to string) (*disk, error) {
-	out, err := exec.CommandContext(ctx, "qemu-img", "convert", "-f", format, "-O", "vmdk", "-o",
-		"subformat=streamOptimized", from, to).CombinedOutput()
-	switch {
-	case errors.Is(err, exec.ErrNotFound):
-		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (package qemu-utils)")
-	case err != nil:
-		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(out))
+	if _, err := qemuImg(ctx, "convert", "-f", format, "-O", diskFormat, "-o", "subformat=streamOptimized", from,
+		to); err != nil {
+		return nil, err
 	}
 	return openDisk(to)
+}
+
+func qemuImg(ctx context.Context, args ...string) ([]byte, error) {
+	out, err := exec.CommandContext(ctx, "qemu-img", args...).Output()
+	if errors.Is(err, exec.ErrNotFound) {
+		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (package qemu-utils)")
+	}
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
+		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(failed.Stderr))
+	}
+	return out, err
 }
 
 // importVM makes a VM on an ESXi host, and uploads its disks. After an error vCenter deletes the VM.

@@ -59,6 +59,8 @@ type VCenter struct {
 	caFile  string
 	disks   sync.Map // name of a disk's file to the bytes that were uploaded
 	tickets sync.Map // unused ticket to the name of its VM
+
+	destroying sync.Mutex
 }
 
 // creating serializes the creation of models, which share variables.
@@ -190,6 +192,10 @@ func (v *VCenter) extend(ctx *simulator.Context, method *simulator.Method) (mo.R
 			method.This.Value += "-extended" // or else the simulator prefers its own object
 			return &machine{target, v}, nil
 		}
+		if req, ok := method.Body.(*types.Destroy_Task); ok {
+			method.This.Value += "-extended"
+			return &destroyed{target.Self, v.destroy(ctx, target, req)}, nil
+		}
 	case *simulator.VirtualMachineSnapshot:
 		// The simulator numbers the disks of a lease in their order, where vSphere has their unit numbers.
 		ctx.WithLock(target, func() {
@@ -201,6 +207,28 @@ func (v *VCenter) extend(ctx *simulator.Context, method *simulator.Method) (mo.R
 	}
 	return nil, nil
 }
+
+// destroy deletes one VM at a time, and waits for the deletion of its files. The simulator does that in the
+// background, and reads the datastore there without its lock.
+func (v *VCenter) destroy(ctx *simulator.Context, vm *simulator.VirtualMachine, req *types.Destroy_Task) soap.HasFault {
+	v.destroying.Lock()
+	defer v.destroying.Unlock()
+	answer := vm.DestroyTask(ctx, req).(*methods.Destroy_TaskBody)
+	ctx.Map.Get(answer.Res.Returnval).(*simulator.Task).Wait()
+	for _, task := range ctx.Map.AllReference("Task") {
+		if task := task.(*simulator.Task); task.Info.Entity.Type == "FileManager" {
+			task.Wait()
+		}
+	}
+	return answer
+}
+
+type destroyed struct {
+	types.ManagedObjectReference
+	answer soap.HasFault
+}
+
+func (d *destroyed) DestroyTask(*types.Destroy_Task) soap.HasFault { return d.answer }
 
 type machine struct {
 	*simulator.VirtualMachine

@@ -129,8 +129,10 @@ func newMetalRack(t *testing.T, w *wire, dir string) *metalRack {
 	r := &metalRack{machines: map[string]*emulatedMachine{"m1": newEmulatedMachine(w, 1, "virtio-blk-pci"),
 		"m2": newEmulatedMachine(w, 2, "scsi-hd", "-device", "virtio-scsi-pci", "-bios", "/usr/share/ovmf/OVMF.fd")}}
 	var machines, caFile string
+	var permissions []string
 	for i, name := range []string{"m1", "m2"} {
 		bmc := testbmc.Start(t, r.machines[name], r.machines[name].mac)
+		permissions = append(permissions, filepath.Join(name, "erase-"+bmc.UUID()))
 		caFile = bmc.CAFile // all have the same certificate
 		machines += fmt.Sprintf("%s = { url = %q, address = \"%s.%d/24\", disk_serial = %q }\n", name, bmc.URL, w.net,
 			i+1, testbmc.DiskSerial)
@@ -161,6 +163,11 @@ func newMetalRack(t *testing.T, w *wire, dir string) *metalRack {
 		}
 	})
 	r.agent = newDev(t, "-config", conf)
+	for _, file := range permissions {
+		file = filepath.Join(r.agent.dir, "drivers", "redfish", "machines", file)
+		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
+		require.NoError(t, os.WriteFile(file, nil, 0o600))
+	}
 	r.stock = newStock(t, r.agent, "kilonova-admin")
 	r.quick = true
 	r.cloud = login(t, r.agent.url(), "admin", "kilonova", "admin")

@@ -5,10 +5,12 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/redfish/testbmc"
@@ -21,11 +23,27 @@ func port(mac string, vlan int) driver.Interface {
 	return driver.Interface{ID: "p1", MAC: mac, SwitchPort: &driver.SwitchPortInterface{Switch: uplink, VLAN: vlan}}
 }
 
+// allowed is a driver that may wipe its machine, whichever data directory it gets.
+type allowed struct {
+	*Driver
+	lab *lab
+}
+
+func (a allowed) Configure(ctx context.Context, c *driver.Configuration) error {
+	if c.DataDir != "" {
+		a.lab.allowWipe(c.DataDir, "m1")
+	}
+	return a.Driver.Configure(ctx, c)
+}
+
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	conformance.Run(t, func(t testing.TB) *conformance.Harness {
 		l := newLab(t)
-		return &conformance.Harness{New: new(Server).NewDriver, Config: l.json(), OneGuest: true, Timeout: time.Minute,
+		return &conformance.Harness{Config: l.json(), OneGuest: true, Timeout: time.Minute,
+			New: func(logger hclog.Logger) driver.Driver {
+				return allowed{new(Server).NewDriver(logger).(*Driver), l}
+			},
 			Spec:           func(testing.TB) *driver.InstanceSpec { return l.spec("a system") },
 			StubbornSpec:   func(testing.TB) *driver.InstanceSpec { return l.spec(stubbornDisk) },
 			PowerOffInside: func(testing.TB, string) { l.machine.Cut() },
@@ -68,6 +86,59 @@ func TestMachineIsWipedBeforeEachUser(t *testing.T) {
 	require.NoError(t, l.configure())
 	l.await("available")
 	require.Empty(t, l.machine.content())
+}
+
+// requireKept polls once more, and requires that the machine is left alone.
+func (l *lab) requireKept(disk string) {
+	l.t.Helper()
+	_ = l.d.poll(l.t.Context(), new(int)) // a refusal leaves it alone, too
+	r, _ := l.d.current()
+	require.Equal(l.t, stageUnknown, r.Stage)
+	require.Equal(l.t, disk, l.machine.content())
+}
+
+func TestLostFolderErasesNothing(t *testing.T) {
+	t.Parallel()
+	l := newLab(t).start()
+	l.await("available")
+	spec := l.spec("a stopped instance")
+	spec.PowerOn = false
+	_, err := l.d.Create(t.Context(), spec)
+	require.NoError(t, err)
+	l.stop()
+	require.NoError(t, os.Remove(l.d.recordPath()))
+	l.start().requireKept("a stopped instance")
+	l.destroy(spec)
+	l.requireKept("a stopped instance")
+	l.await("erase-" + l.bmc.UUID())
+	l.allowWipe(l.dir, "m1")
+	l.await("available")
+}
+
+func TestWrongBMCErasesNothing(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.bmc.SetUUID("another")
+	l.start().requireKept("old data")
+
+	l.bmc.SetUUID("")
+	l.allowWipe(l.dir, "m1")
+	l.requireKept("old data")
+	l.await("no UUID")
+}
+
+func TestMachineHasOneHost(t *testing.T) {
+	t.Parallel()
+	l := newLab(t).start()
+	l.await("available")
+	twin := &lab{t: t, machine: l.machine, bmc: l.bmc, dir: l.dir, settings: maps.Clone(l.settings)}
+	twin.settings["machines"] = map[string]any{"m2": map[string]any{"url": l.bmc.URL + "/redfish/v1/Systems/1"}}
+	twin.d = l.d.server.NewDriver(hclog.NewNullLogger()).(*Driver)
+	t.Cleanup(twin.stop)
+	twin.allowWipe(l.dir, "m2")
+	require.NoError(t, twin.configure())
+	twin.requireKept("")
+	twin.await("machine of the host m1")
 }
 
 func TestDeploymentOutlivesTheDriver(t *testing.T) {
@@ -169,7 +240,7 @@ func TestUnhealthyMachines(t *testing.T) {
 	require.False(t, l.await("wrong credentials operator:[hidden]").Healthy)
 
 	l.settings["password"] = testbmc.Password
-	l.bmc.Replace()
+	l.bmc.SetUUID("another")
 	require.NoError(t, l.configure())
 	require.False(t, l.await("if the machine was replaced").Healthy)
 	_, err := l.d.Create(t.Context(), l.spec("image"))

@@ -16,6 +16,8 @@ type hardware struct {
 	cpu       driver.CPUInfo
 	version   int64 // of Redfish, as Fingerprint.HypervisorVersion
 	model     string
+	serial    string
+	system    string // its UUID
 	mac       string // of the interface that instances and the medium use
 	disks     int    // that a system on the machine must see
 }
@@ -24,7 +26,7 @@ type hardware struct {
 func (b *bmc) hardware(m machine) (*hardware, error) {
 	s := b.system
 	cpus := s.ProcessorSummary
-	h := &hardware{model: strings.TrimSpace(s.Manufacturer + " " + s.Model),
+	h := &hardware{model: strings.TrimSpace(s.Manufacturer + " " + s.Model), serial: s.SerialNumber, system: s.UUID,
 		cpu: driver.CPUInfo{Arch: architecture, Model: cpus.Model, Sockets: cpus.Count},
 		inventory: driver.Inventory{VCPUs: cpus.LogicalProcessorCount,
 			MemoryMiB: int64(s.MemorySummary.TotalSystemMemoryGiB * 1024)}}
@@ -119,7 +121,7 @@ func (d *Driver) fingerprint() *driver.Fingerprint {
 		f.Attributes[driver.AttributeMAC], f.Attributes["model"] = h.mac, h.model
 	}
 	check := driver.HostCheck{Name: "wiped", Passed: true, Text: "the disks have no data of an earlier instance"}
-	if why := d.record.unwiped(); why != "" {
+	if why := d.unwiped(); why != "" {
 		check = driver.HostCheck{Name: check.Name, Text: why, Blocks: driver.AbilityInstances}
 	}
 	f.Checks = []driver.HostCheck{check}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"time"
 
@@ -52,17 +54,20 @@ func (d *Driver) poke() {
 // than that of the record, whose disks may have anything. The caller holds the lock.
 func (d *Driver) connect(ctx context.Context) (*bmc, error) {
 	d.mu.Lock()
-	c, system, known := d.config, d.record.System, d.readWith == d.config
+	c, system, h, known := d.config, d.record.System, d.hardware, d.readWith == d.config
 	d.mu.Unlock()
 	b, err := dial(ctx, c)
 	if err != nil {
 		return nil, err
 	}
+	if !plainName.MatchString(b.system.UUID) {
+		return nil, errors.New("the BMC names no UUID, by which the driver tells machines apart")
+	}
 	if system != "" && system != b.system.UUID {
 		return nil, fmt.Errorf("the BMC has the system %q instead of %s; if the machine was replaced, remove %s "+
 			"and restart the agent", b.system.UUID, system, d.recordPath())
 	}
-	if !known {
+	if !known || h.system != b.system.UUID {
 		h, err := b.hardware(c.machine)
 		if err != nil {
 			return nil, err
@@ -87,9 +92,8 @@ func (d *Driver) poll(ctx context.Context, refusals *int) error {
 	}
 	r, _ := d.current()
 	switch {
-	case r.Stage == stageUnknown && b.isOff(): // one that runs may be in use
-		defer d.poke()
-		return d.update(func(r *record) { *r = record{System: b.system.UUID, Stage: stageWiping} })
+	case r.Stage == stageUnknown:
+		return d.enroll(b)
 	case r.Stage == stageActive:
 		return d.observe(b, r.Guest)
 	case r.Stage != stageWiping && r.Stage != stageDeploying:
@@ -113,6 +117,25 @@ func (d *Driver) poll(ctx context.Context, refusals *int) error {
 		return d.finish(b, "the medium has not finished within write_timeout")
 	}
 	return d.finish(b, "the medium has not called within boot_timeout; the machine's screen may show why")
+}
+
+// enroll begins the first wipe of a machine that is off, if the operator has allowed that. The permission
+// is a file and no setting, so that it is used once and cannot outlast the record.
+func (d *Driver) enroll(b *bmc) error {
+	system := b.system.UUID
+	if host := d.server.hostOf(system); host != "" {
+		return fmt.Errorf("the BMC has the machine of the host %s (want another url)", host)
+	}
+	if !b.isOff() { // it may be in use
+		return nil
+	}
+	if err := os.Remove(d.permissionPath(system)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer d.poke()
+	return d.update(func(r *record) { *r = record{System: system, Stage: stageWiping} })
 }
 
 // observe notes that a guest was switched on or off by others.

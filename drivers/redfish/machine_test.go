@@ -151,7 +151,15 @@ func newLab(t testing.TB) *lab {
 		"password": testbmc.Password, "ca_file": l.bmc.CAFile, "poll_interval": "200ms",
 		"medium":   l.file(fmt.Sprintf("%2200s%-3000s", "", jobMarker)),
 		"machines": map[string]any{"m1": map[string]any{"url": l.bmc.URL}}}
+	l.allowWipe(l.dir, "m1")
 	return l
+}
+
+// allowWipe does what the operator does for a new machine.
+func (l *lab) allowWipe(dataDir, host string) {
+	dir := filepath.Join(dataDir, "machines", host)
+	require.NoError(l.t, os.MkdirAll(dir, 0o700))
+	require.NoError(l.t, os.WriteFile(filepath.Join(dir, "erase-"+l.bmc.UUID()), nil, 0o600))
 }
 
 func (l *lab) file(content string) string {

@@ -60,11 +60,14 @@ type job struct {
 
 const resultOK = "ok"
 
-// unwiped returns why a machine without a guest cannot be given out, or "".
-func (r *record) unwiped() string {
-	switch {
+// unwiped returns why a machine without a guest cannot be given out, or "". The caller holds d.mu.
+func (d *Driver) unwiped() string {
+	switch r, h := &d.record, d.hardware; {
+	case r.Stage == stageUnknown && h == nil:
+		return "the machine is not known yet"
 	case r.Stage == stageUnknown:
-		return "the machine is new to the driver, which wipes it once it is switched off"
+		return fmt.Sprintf("the machine (%s, serial number %q) is new to the driver: to have all its disks erased, "+
+			"switch it off and create the file %s", h.model, h.serial, d.permissionPath(h.system))
 	case r.Stage == stageWiping:
 		return "the disks are being wiped"
 	case r.Stage == stageWipeFailed:
@@ -92,6 +95,9 @@ func (r *record) status() *driver.InstanceStatus {
 }
 
 func (d *Driver) recordPath() string { return filepath.Join(d.dir, "record.json") }
+
+// permissionPath is that of the file by which the operator allows the first wipe of a system.
+func (d *Driver) permissionPath(system string) string { return filepath.Join(d.dir, "erase-"+system) }
 
 // drivePath is that of the driver's copy of the config drive, which exists during a deployment.
 func (d *Driver) drivePath() string { return filepath.Join(d.dir, "config-drive") }

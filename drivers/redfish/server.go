@@ -75,6 +75,18 @@ func (s *Server) remove(d *Driver) error {
 	return server.Close()
 }
 
+// hostOf returns the host whose record is that of a system, or "".
+func (s *Server) hostOf(system string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for d := range s.drivers {
+		if r, _ := d.current(); r.System == system {
+			return d.settings().name
+		}
+	}
+	return ""
+}
+
 // jobRequest is a request with the token of a job.
 type jobRequest struct {
 	*http.Request

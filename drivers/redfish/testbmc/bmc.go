@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,6 +33,8 @@ const (
 	DiskGiB    = 1
 	DiskSerial = "TESTDISK1"
 )
+
+var systems atomic.Int64 // numbers their UUIDs
 
 // Machine is what a BMC switches. The BMC makes one call at a time.
 type Machine interface {
@@ -70,8 +73,8 @@ const (
 // Start serves a machine with that MAC address on the loopback interface, until the test ends.
 func Start(t testing.TB, m Machine, mac string) *BMC {
 	dir := t.TempDir()
-	b := &BMC{machine: m, mac: mac, uuid: "6b696c6f-6e6f-4661-8000-000000000001", cd: filepath.Join(dir, "cd.iso"),
-		CAFile: filepath.Join(dir, "ca.pem")}
+	b := &BMC{machine: m, mac: mac, cd: filepath.Join(dir, "cd.iso"), CAFile: filepath.Join(dir, "ca.pem")}
+	b.SetUUID(fmt.Sprintf("6b696c6f-6e6f-4661-8000-%012x", systems.Add(1)))
 	server := httptest.NewUnstartedServer(b)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // cancelled calls break handshakes
 	server.StartTLS()
@@ -90,11 +93,18 @@ func (b *BMC) Refuse(action string) {
 	b.refusing = action
 }
 
-// Replace gives the system another UUID.
-func (b *BMC) Replace() {
+// UUID returns that of the system, which no other BMC has at first.
+func (b *BMC) UUID() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.uuid = "6b696c6f-6e6f-4661-8000-000000000002"
+	return b.uuid
+}
+
+// SetUUID changes it.
+func (b *BMC) SetUUID(uuid string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.uuid = uuid
 }
 
 // Image returns the URL of the inserted medium, or "".

@@ -92,7 +92,7 @@ func (h *host) makeRootFS(ctx context.Context, spec *driver.InstanceSpec, size i
 		if err := container.Mount(ctx, fresh.Path, dir); err != nil {
 			return err
 		}
-		return errors.Join(container.Unpack(ctx, archive, dir), container.Unmount(dir))
+		return errors.Join(container.Unpack(ctx, archive, dir, size), container.Unmount(dir))
 	})
 }
 

@@ -17,16 +17,19 @@ import (
 	"syscall"
 
 	"github.com/klauspost/compress/gzip"
-	"github.com/ulikunitz/xz"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// Unpack writes a tar archive, which may be compressed with gzip or xz, into dir, with the host's ids for the
+// maxName is the longest path of Linux. The work for a name grows with the square of its depth.
+const maxName = 4096
+
+// Unpack writes a tar archive, which may be compressed with gzip, into dir, with the host's ids for the
 // container's users. Nothing is written outside dir, wherever the archive's links lead. Devices, pipes and
-// extended attributes are left out. A bad archive, or one that does not fit, is ErrInvalid.
-func Unpack(ctx context.Context, archive io.Reader, dir string) error {
+// extended attributes are left out. A bad archive is ErrInvalid, and so is one that has more than size bytes,
+// even if it would overwrite them.
+func Unpack(ctx context.Context, archive io.Reader, dir string, size int64) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -39,8 +42,12 @@ func Unpack(ctx context.Context, archive io.Reader, dir string) error {
 	if err != nil {
 		return notAnArchive(err)
 	}
-	for files := tar.NewReader(plain); ctx.Err() == nil; {
+	limited := &io.LimitedReader{R: plain, N: size}
+	for files := tar.NewReader(limited); ctx.Err() == nil; {
 		header, err := files.Next()
+		if limited.N == 0 || err == nil && header.Size > size {
+			return tooLarge()
+		}
 		if err == io.EOF {
 			if _, err := root.Lstat("sbin"); err != nil {
 				return notAnArchive(errors.New("it has no /sbin"))
@@ -50,30 +57,36 @@ func Unpack(ctx context.Context, archive io.Reader, dir string) error {
 		if err != nil {
 			return notAnArchive(err)
 		}
+		size -= max(header.Size, 0) // with the holes of a sparse file, which the archive lacks
 		switch err := add(root, header, files); {
-		case errors.Is(err, syscall.ENOSPC):
-			return driver.Errorf(driver.KindInvalid, "the image does not fit into the root disk; take a larger flavor")
-		case errors.Is(err, syscall.EPERM):
+		case errors.Is(err, syscall.ENOSPC) || limited.N == 0:
+			return tooLarge()
+		case errors.Is(err, syscall.EPERM) && header.Typeflag != tar.TypeLink:
 			return driver.Errorf(driver.KindInternal, "the driver may not make %q (want RestrictSUIDSGID=no in the "+
 				"agent's service)", header.Name)
 		case err != nil:
-			return driver.Errorf(driver.KindInvalid, "file %q of the image cannot be unpacked: %v", header.Name, err)
+			return driver.Errorf(driver.KindInvalid, "file %.200q of the image cannot be unpacked: %v", header.Name, err)
 		}
 	}
 	return ctx.Err()
+}
+
+func tooLarge() error {
+	return driver.Errorf(driver.KindInvalid, "the image does not fit into the root disk; take a larger flavor")
 }
 
 func notAnArchive(err error) error {
 	return driver.Errorf(driver.KindInvalid, "the image is no tar archive of a root file system: %v", err)
 }
 
+// decompress refuses xz, whose header can ask for 4 GiB of memory.
 func decompress(r *bufio.Reader) (io.Reader, error) {
 	magic, _ := r.Peek(6) // a shorter file fails as an archive
 	switch {
 	case bytes.HasPrefix(magic, []byte("\x1f\x8b")):
 		return gzip.NewReader(r)
 	case bytes.Equal(magic, []byte("\xfd7zXZ\x00")):
-		return xz.NewReader(r)
+		return nil, errors.New("it is compressed with xz (want it plain, or compressed with gzip)")
 	}
 	return r, nil
 }
@@ -85,7 +98,10 @@ func add(root *os.Root, h *tar.Header, content io.Reader) error {
 	if min(h.Uid, h.Gid) < 0 || max(h.Uid, h.Gid) >= domain.IDs {
 		return fmt.Errorf("invalid owner %d:%d (want ids below %d)", h.Uid, h.Gid, domain.IDs)
 	}
-	name := within(h.Name)
+	if max(len(h.Name), len(h.Linkname)) > maxName {
+		return syscall.ENAMETOOLONG
+	}
+	name, uid, gid := within(h.Name), domain.FirstID+h.Uid, domain.FirstID+h.Gid
 	err := makeDir(root, path.Dir(name))
 	if err != nil {
 		return err
@@ -96,16 +112,18 @@ func add(root *os.Root, h *tar.Header, content io.Reader) error {
 	case tar.TypeReg, tar.TypeGNUSparse:
 		err = writeFile(root, name, content)
 	case tar.TypeSymlink:
-		err = root.Symlink(h.Linkname, name)
+		return cmp.Or(root.Symlink(h.Linkname, name), root.Lchown(name, uid, gid))
 	case tar.TypeLink:
 		return root.Link(within(h.Linkname), name)
 	default:
 		return nil
 	}
-	if err == nil { // before the mode, because it clears the set-id bits
-		err = root.Lchown(name, domain.FirstID+h.Uid, domain.FirstID+h.Gid)
+	// The name may be that of an earlier link. The owner must reach the same file as the mode, and before it,
+	// or a set-id program would belong to the host's root.
+	if err == nil {
+		err = root.Chown(name, uid, gid)
 	}
-	if err != nil || h.Typeflag == tar.TypeSymlink {
+	if err != nil {
 		return err
 	}
 	return cmp.Or(root.Chmod(name, h.FileInfo().Mode()), root.Chtimes(name, h.ModTime, h.ModTime))

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
@@ -68,6 +69,7 @@ func (a *agent) newMember(ctx context.Context) (err error) {
 	case !c.TLS.Auto:
 	case cfg.Dir.HasCA():
 		a.warnOfForeignToken()
+		err = a.certifyRemoteHosts(ctx, cfg)
 	case c.JoinToken != "":
 		err = a.joinWithToken(ctx, cfg)
 	case c.Founds():
@@ -90,6 +92,35 @@ func (a *agent) warnOfForeignToken() {
 			"the token's cluster, a server needs an empty data directory, a client one without pki",
 			"data_dir", a.config.DataDir)
 	}
+}
+
+// certifyRemoteHosts joins again, with the same key, unless the certificate names exactly the hosts of
+// client.hosts. One too many would lock out all of them when it is deleted.
+func (a *agent) certifyRemoteHosts(ctx context.Context, cfg membership.Config) error {
+	if cfg.Server || len(a.config.Client.Hosts) == 0 {
+		return nil
+	}
+	local, err := a.localHosts()
+	if err != nil {
+		return err
+	}
+	cert, err := ca.ReadCertificate(cfg.Dir.Cert())
+	if err != nil {
+		return err
+	}
+	certified := rpc.IdentityOf(cert).Hosts
+	isNew := func(h localHost) bool { return !slices.Contains(certified, h.id) }
+	if len(certified) == len(local) && !slices.ContainsFunc(local, isNew) {
+		return nil
+	}
+	if token, err := membership.ParseToken(a.config.JoinToken); err != nil || cfg.Dir.HasOtherCA(token) {
+		return errors.New("client.hosts has changed, and the certificate must name these hosts (want one start " +
+			"with a join_token of `kilonova join-token create`)")
+	}
+	if err := a.joinWithToken(ctx, cfg); err != nil {
+		return fmt.Errorf("client.hosts has changed: %w", err)
+	}
+	return nil
 }
 
 // Join gets the credentials for the join token of c and stores them, without starting an agent. It

@@ -2,8 +2,10 @@ package admission
 
 import (
 	"regexp"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -74,7 +76,7 @@ func (j *JoinRequest) Check(r state.Reader) error {
 	case t.Server != j.Server || !j.Server && len(j.Hosts) == 0:
 		return structs.Errorf(structs.KindForbidden,
 			"the join token is for another role (want `kilonova join-token create` with -server for servers only)")
-	case t.HostID != "" && (len(j.Hosts) != 1 || j.Hosts[0].ID != t.HostID):
+	case t.HostID != "" && !t.coversAll(r, j.Hosts):
 		return structs.Errorf(structs.KindForbidden, "the join token is only for host %s", t.HostID)
 	}
 	for _, h := range j.Hosts {
@@ -83,6 +85,22 @@ func (j *JoinRequest) Check(r state.Reader) error {
 		}
 	}
 	return nil
+}
+
+// covers reports whether the token gives a host a new key: it is the token's, or one of the same agent.
+func (t *Token) covers(r state.Reader, id structs.HostID) bool {
+	if t.HostID == "" || t.HostID == id {
+		return t.HostID == id
+	}
+	own, k := GetHostKey(r, t.HostID), GetHostKey(r, id)
+	return own != nil && k != nil && !k.LockedOut && k.Key == own.Key
+}
+
+// coversAll reports whether hosts are the token's host, and others that it covers.
+func (t *Token) coversAll(r state.Reader, hosts []Host) bool {
+	return (len(hosts) == 1 || settings.Reached(r, fsm.FormatRemaining)) &&
+		slices.ContainsFunc(hosts, func(h Host) bool { return h.ID == t.HostID }) &&
+		!slices.ContainsFunc(hosts, func(h Host) bool { return !t.covers(r, h.ID) })
 }
 
 // nameForm excludes the zero byte, among others: an index finds "a\x00" in a search for "a".
@@ -119,7 +137,7 @@ func (j *JoinRequest) checkHost(r state.Reader, t *Token, h Host) error {
 	if instances.GetHost(r, h.ID) == nil {
 		return CheckKey(r, j.Key, h.ID)
 	}
-	if k := GetHostKey(r, h.ID); t.HostID != h.ID && (k == nil || k.Key != j.Key) {
+	if k := GetHostKey(r, h.ID); !t.covers(r, h.ID) && (k == nil || k.Key != j.Key) {
 		return structs.Errorf(structs.KindForbidden, taken, "the id "+h.ID)
 	}
 	return nil

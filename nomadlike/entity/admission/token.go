@@ -20,7 +20,8 @@ type Token struct {
 	Server    bool         `codec:"server,omitempty"`
 	CreatedAt structs.Time `codec:"created"`
 	ExpiresAt structs.Time `codec:"expires"`
-	// HostID is an existing host that gets a new key with this token. UsedBy is that key.
+	// HostID is an existing host that gets a new key with this token, as do those that share its key.
+	// UsedBy is the new key.
 	HostID structs.HostID `codec:"host,omitempty"`
 	UsedBy string         `codec:"used,omitempty"`
 }

@@ -97,7 +97,7 @@ func admitDevices(ctx context.Context, d Driver, method string, interfaces []Int
 		if port := nic.SwitchPort; port != nil && (port.Down || port.Filter != nil) &&
 			!slices.Contains(declared.Methods, MethodUpdateInterface) {
 			return Errorf(KindNotSupported, "%s: this driver can neither filter nor shut interface %s, because it "+
-				"lacks %s", method, nic.ID, MethodUpdateInterface)
+				"lacks %s (want a port that is up and has no port security)", method, nic.ID, MethodUpdateInterface)
 		}
 	}
 	for i := range volumes {

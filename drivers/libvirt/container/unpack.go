@@ -65,7 +65,8 @@ func Unpack(ctx context.Context, archive io.Reader, dir string, size int64) erro
 			return driver.Errorf(driver.KindInternal, "the driver may not make %q (want RestrictSUIDSGID=no in the "+
 				"agent's service)", header.Name)
 		case err != nil:
-			return driver.Errorf(driver.KindInvalid, "file %.200q of the image cannot be unpacked: %v", header.Name, err)
+			return driver.Errorf(driver.KindInvalid, "file %.200q of the image cannot be unpacked: %v", header.Name,
+				err)
 		}
 	}
 	return ctx.Err()

@@ -148,7 +148,7 @@ func newMetalRack(t *testing.T, w *wire, dir string) *metalRack {
 		plugin "redfish" {
 			path = "%[1]s/kilonova-driver-redfish"
 			config {
-				listen        = "%[2]s:4749"
+				listen        = "%[2]s:4750"
 				medium        = "%[1]s/medium.iso"
 				username      = %[3]q
 				password      = %[4]q

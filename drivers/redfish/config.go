@@ -63,7 +63,7 @@ func parseConfig(raw []byte, host string) (*config, error) {
 	}
 	if at, err := netip.ParseAddrPort(c.Listen); err != nil || at.Port() == 0 || at.Addr().IsUnspecified() {
 		return nil, invalid("invalid listen %q (want an address that BMCs and machines reach, for example %q)",
-			c.Listen, "192.0.2.1:4749")
+			c.Listen, "192.0.2.1:4750")
 	}
 	if _, err := findJobSlot(c.Medium); err != nil {
 		return nil, invalid("invalid medium: %v (want the path of what scripts/redfish-medium/build has made)", err)

@@ -264,7 +264,7 @@ func TestInvalidSettings(t *testing.T) {
 		return values{"machines": values{"m1": m}}
 	}
 	for why, change := range map[string]values{
-		"invalid listen":       {"listen": "0.0.0.0:4749"},
+		"invalid listen":       {"listen": "0.0.0.0:4750"},
 		"no place for a job":   {"medium": l.bmc.CAFile},
 		"has no certificate":   {"ca_file": l.settings["medium"]},
 		"conflicts":            {"insecure_skip_verify": true},

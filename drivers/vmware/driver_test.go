@@ -251,11 +251,36 @@ func TestHardware(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestAllocationsFollowTheFlavor(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	d, spec := l.start("c0"), l.spec("vmware_disktype=sparse", "hw_qemu_guest_agent=no", "os_distro=debian")
+	spec.PowerOn = false
+	spec.ExtraSpecs = map[string]string{"quota:cpu_limit": "800", "quota:cpu_shares_level": "custom",
+		"quota:cpu_shares_share": "50", "quota:memory_reservation": "64", "quota:memory_shares_level": "High",
+		"hw:cpu_policy": "shared"}
+	got := func() (texts []string) {
+		_, vm := l.vm(spec.InstanceID)
+		for _, a := range []*types.ResourceAllocationInfo{vm.Config.CpuAllocation, vm.Config.MemoryAllocation} {
+			texts = append(texts, fmt.Sprintln(*a.Limit, *a.Reservation, a.Shares.Level, a.Shares.Shares))
+		}
+		return texts
+	}
+	l.create(d, spec)
+	require.Equal(t, []string{"800 0 custom 50\n", "-1 64 high 0\n"}, got())
+	spec.InstanceRef, spec.ExtraSpecs = next(spec), nil
+	require.NoError(t, d.Resize(l.ctx, spec))
+	require.Equal(t, []string{"-1 0 normal 0\n", "-1 0 normal 0\n"}, got())
+}
+
 func TestRefusedSpecs(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	d := l.start("c0")
 	type spec = driver.InstanceSpec
+	extra := func(key, value string) func(*spec) {
+		return func(s *spec) { s.ExtraSpecs = map[string]string{key: value} }
+	}
 	for why, change := range map[string]func(*spec){
 		"needs an image":      func(s *spec) { s.Image = nil },
 		"swap":                func(s *spec) { s.SwapMiB = 1 },
@@ -263,7 +288,12 @@ func TestRefusedSpecs(t *testing.T) {
 		"pinned":              func(s *spec) { s.Placement = &driver.Placement{} },
 		"a CD":                func(s *spec) { s.Image.DiskFormat = "iso" },
 		"Secure Boot":         func(s *spec) { s.ImageProperties["os_secure_boot"] = "required" },
-		"storage policies":    func(s *spec) { s.ExtraSpecs = map[string]string{"vmware:storage_policy": "gold"} },
+		"storage policies":    extra("vmware:storage_policy", "gold"),
+		"quota:vif_limit=5":   extra("quota:vif_limit", "5"),
+		"hw:cpu_sockets=2":    extra("hw:cpu_sockets", "2"),
+		"cpu_limit \"fast\"":  extra("quota:cpu_limit", "fast"),
+		"need each other":     extra("quota:memory_shares_share", "5"),
+		"hw_video_model=qxl":  func(s *spec) { s.ImageProperties["hw_video_model"] = "qxl" },
 		"invalid hw_disk_bus": func(s *spec) { s.ImageProperties["hw_disk_bus"] = "virtio" },
 		"and 99 processors":   func(s *spec) { s.VCPUs = 99 },
 		`the name "none"`:     func(s *spec) { s.Interfaces = []driver.Interface{port("none", 0)} },

@@ -3,6 +3,7 @@ package vmware
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -32,9 +33,33 @@ func choose(key, value string, choices map[string]string) (string, error) {
 		strings.Join(slices.Sorted(maps.Keys(choices))[1:], ", "))
 }
 
+// The keys of flavors and images that describe hardware, and those of their pairs in lower case that the
+// driver follows or that ask for nothing. The file of an image says its vmware_disktype.
+var (
+	hardwareKey = regexp.MustCompile(`^((hw|quota|vmware)[:_]|(img_)?hide_hypervisor_id$)`)
+	servedPair  = regexp.MustCompile(`^(hw_(firmware_type|disk_bus|vif_model)=|hw_rng:allowed=|` +
+		`vmware_(ostype|adaptertype|disktype|image_version)=|vmware:hw_version=|` +
+		`quota:(cpu|memory)_(limit|reservation|shares_level|shares_share)=|` +
+		`(hw[:_]cpu_policy=shared|hw_architecture=(x86_64|i686)|hw_vm_mode=hvm)$|` +
+		`[^=]*=(|false|no|off|0|none|disabled)$)`)
+)
+
+// unserved returns the pairs of flavor and image that ask for hardware which the driver does not make.
+func unserved(spec *driver.InstanceSpec) (pairs []string) {
+	for _, keys := range []map[string]string{spec.ExtraSpecs, spec.Properties()} {
+		for _, key := range slices.Sorted(maps.Keys(keys)) {
+			pair := key + "=" + strings.ToLower(keys[key])
+			if hardwareKey.MatchString(key) && !servedPair.MatchString(pair) {
+				pairs = append(pairs, pair)
+			}
+		}
+	}
+	return pairs
+}
+
 // checkFlavor refuses what a VM of this driver cannot have. Another host may.
 func checkFlavor(spec *driver.InstanceSpec) error {
-	var lacks string
+	lacks := strings.Join(unserved(spec), ", ")
 	switch {
 	case len(spec.Ephemerals()) > 0 || spec.SwapMiB > 0:
 		lacks = "ephemeral or swap disks"
@@ -48,8 +73,9 @@ func checkFlavor(spec *driver.InstanceSpec) error {
 		lacks = "Secure Boot"
 	case spec.ExtraSpecs["vmware:storage_policy"] != "":
 		lacks = "storage policies"
-	default:
-		return nil
+	case lacks == "":
+		_, err := allocations(spec.ExtraSpecs)
+		return err
 	}
 	return driver.Errorf(driver.KindNotSupported, "guests on VMware cannot have %s", lacks)
 }

@@ -127,7 +127,7 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	})
 }
 
-// resize gives the guest the size of a spec. A root disk that is larger stays so.
+// resize gives the guest the size and the allocations of a spec. A root disk that is larger stays so.
 func (g *guest) resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	devices, err := g.vm.Device(ctx)
 	if err != nil {
@@ -140,7 +140,11 @@ func (g *guest) resize(ctx context.Context, spec *driver.InstanceSpec) error {
 	if len(disks) != 1 {
 		return conflict("the VM has %d disks with the unit number 0 (want only the root disk)", len(disks))
 	}
-	change := types.VirtualMachineConfigSpec{NumCPUs: int32(spec.VCPUs), MemoryMB: spec.MemoryMiB}
+	change, err := allocations(spec.ExtraSpecs)
+	if err != nil {
+		return err
+	}
+	change.NumCPUs, change.MemoryMB = int32(spec.VCPUs), spec.MemoryMiB
 	if root := disks[0].(*types.VirtualDisk); root.CapacityInKB < spec.RootGiB<<20 {
 		root.CapacityInKB, root.CapacityInBytes = spec.RootGiB<<20, spec.RootGiB<<30
 		change.DeviceChange = deviceChange(types.VirtualDeviceConfigSpecOperationEdit, root)

@@ -321,6 +321,11 @@ func (c *Cache) virtualSize(ctx context.Context, e *Entry, img Image, converted 
 		if err := checkQCOW2(e.Path); err != nil {
 			return 0, structs.Errorf(structs.KindInvalid, "Image %s %s", img.ID, err.Error())
 		}
+		if slices.Contains(linkable, e.Format) {
+			if err := checkFormat(e.Path, img); err != nil {
+				return 0, err
+			}
+		}
 	}
 	if img.VirtualSize > 0 {
 		return img.VirtualSize, nil

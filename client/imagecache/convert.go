@@ -28,6 +28,10 @@ var qemuNames = map[string]string{"raw": "raw", "iso": "raw", "ami": "raw", "aki
 // writable has the formats that images can be converted to.
 var writable = []string{"raw", "qcow2", "vmdk", "vdi", "vhd", "vhdx"}
 
+// linkable has the formats besides qcow2 whose files can name a parent or extents. No server has inspected
+// the images of an external Glance.
+var linkable = []string{"vmdk", "vdi", "vhd", "vhdx"}
+
 // choose returns the format in which an image is delivered, and whether it must be converted.
 func choose(have string, want []string) (format string, convert bool, err error) {
 	if slices.Contains(want, have) {
@@ -93,7 +97,7 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 		return structs.Errorf(structs.KindInvalid, "Image %s %s", img.ID, err.Error())
 	}
 	if source == "raw" {
-		if err := checkRaw(origin, img); err != nil {
+		if err := checkFormat(origin, img); err != nil {
 			return err
 		}
 	}
@@ -125,9 +129,9 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	return nil
 }
 
-// checkRaw refuses data of another format. Every image with these bytes would get the wrong result, also
-// one that names their true format.
-func checkRaw(path string, img Image) error {
+// checkFormat refuses data that names other files, and data of another format. After a conversion from raw,
+// every image with these bytes would get the wrong result, also one that names their true format.
+func checkFormat(path string, img Image) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -126,6 +127,35 @@ func TestWrongDiskFormatIsRefused(t *testing.T) {
 	require.True(t, structs.IsKind(err, structs.KindInvalid), "%v", err)
 	require.Contains(t, err.Error(), "not in qcow2 format")
 	require.Empty(t, c.names(t, partialFolder))
+}
+
+func TestUnconvertedImagesNameNoOtherFiles(t *testing.T) {
+	t.Parallel()
+	get := func(data []byte, format string) error {
+		s := &source{}
+		img := image(s.add(data), len(data), format)
+		img.VirtualSize = 4 << 20 // as Glance reports it
+		e, err := newCache(t, s, nil).Get(t.Context(), img, []string{format})
+		if err == nil {
+			e.Release()
+		}
+		return err
+	}
+	for _, format := range linkable {
+		_, data := made(t, format)
+		require.NoError(t, get(data, format), format)
+	}
+	dir := t.TempDir()
+	for _, args := range [][]string{{"flat", "-o", "subformat=monolithicFlat"},
+		{"child", "-o", "subformat=streamOptimized", "-b", "flat", "-F", "vmdk"}} {
+		path := filepath.Join(dir, args[0])
+		out, err := exec.Command(qemuImg(t), slices.Concat([]string{"create", "-f", "vmdk"}, args[1:],
+			[]string{path, "4M"})...).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		require.ErrorContains(t, get(read(t, path), "vmdk"), "other files", args[0])
+	}
+	_, headless, _ := bytes.Cut(read(t, filepath.Join(dir, "flat")), []byte("\n")) // QEMU opens it all the same
+	require.Equal(t, structs.KindInvalid, structs.KindOf(get(headless, "vmdk")))
 }
 
 // script creates a program that replaces qemu-img. A separate process writes the file: if this

@@ -403,6 +403,9 @@ func (d *Driver) apply(ctx context.Context, l *live, raw []byte) error {
 		d.lastError = err.Error()
 		return err
 	case permanent(err):
+		if d.refused != nil { // no settings work, so the host reports the fault of the newest
+			d.raw = raw
+		}
 		d.refused = err
 		d.lastError = err.Error()
 	default:
@@ -414,7 +417,7 @@ func (d *Driver) apply(ctx context.Context, l *live, raw []byte) error {
 }
 
 // Configure implements driver.Driver. Accepted settings also apply to future processes; refused
-// ones change nothing. The directories in config are ignored: those of the plugin's Config apply.
+// ones replace only refused ones. The directories in config are ignored: those of the plugin's Config apply.
 func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) error {
 	raw := []byte{}
 	if config != nil && config.Settings != nil {

@@ -10,7 +10,7 @@ import (
 // Attestation is the attestation block within server: the verifier that the leader asks whether hosts
 // can be [trusted](attestation.md). It is the same on every server.
 type Attestation struct {
-	// Absolute path of a program and its arguments. It is never shown.
+	// Absolute path of a program and its arguments. The arguments are never shown.
 	Command []string `hcl:"command,optional" json:"-"`
 	// In place of `command`, an `https://` URL with `{host}` for the name or `{id}` for the id of a
 	// host. It is never logged or shown.
@@ -44,6 +44,11 @@ func (r *resolver) attestation() {
 			r.errorf(JoinPath(path, f[0]), "has no effect without url")
 		} else if f[1] != "" {
 			r.absolute(JoinPath(path, f[0]), f[1])
+		}
+	}
+	for _, key := range []string{"interval", "ttl", "timeout"} {
+		if len(a.Command) == 0 && a.URL == "" && r.isSet(JoinPath(path, key)) {
+			r.errorf(JoinPath(path, key), "has no effect without command or url")
 		}
 	}
 	if (a.CertFile == "") != (a.KeyFile == "") {

@@ -26,10 +26,11 @@ type Fence struct {
 	// For `redfish`, accept any certificate.
 	TLSSkipVerify bool `hcl:"tls_skip_verify,optional"`
 	// For `command`, the absolute path of a program and its arguments. It gets the host's name in
-	// `KILONOVA_FENCE_HOST`, and must exit with 0 only if the host is off. It is never shown.
+	// `KILONOVA_FENCE_HOST`, and must exit with 0 only if the host is off. The arguments are never shown.
 	Command []string `hcl:"command,optional" json:"-"`
 	// The absolute path and arguments of a program for the power actions of `/os-hosts`, in place of the
-	// controller. It also gets `startup`, `shutdown` or `reboot` in `KILONOVA_POWER_ACTION`. It is never shown.
+	// controller. It also gets `startup`, `shutdown` or `reboot` in `KILONOVA_POWER_ACTION`. The arguments are
+	// never shown.
 	PowerCommand []string `hcl:"power_command,optional" json:"-"`
 	// Time limit of one attempt.
 	Timeout time.Duration `hcl:"timeout,optional" default:"1m" min:"1s"`

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -144,6 +145,19 @@ func (r *resolver) route(path string, patterns []string, format string) {
 	for _, p := range patterns {
 		if p == "" || notification.CheckPattern(p) != nil {
 			r.errorf(JoinPath(path, "events"), `invalid pattern %q (want, for example, "instance.*" or "*.error")`, p)
+		} else if notification.Format(format) == notification.Unversioned && !mayMatchUnversioned(p) {
+			r.errorf(JoinPath(path, "events"), `pattern %q matches no unversioned event (want, for example, `+
+				`"compute.instance.*")`, p)
 		}
 	}
+}
+
+// mayMatchUnversioned judges a pattern by its text before the first wildcard.
+func mayMatchUnversioned(pattern string) bool {
+	if i := strings.IndexAny(pattern, `*?[\`); i >= 0 {
+		pattern = pattern[:i]
+	}
+	const instance = "compute.instance."
+	return strings.HasPrefix(pattern, instance) || strings.HasPrefix(instance, pattern) ||
+		strings.HasPrefix("volume.usage", pattern)
 }

@@ -53,6 +53,11 @@ var refusals = []struct {
 	{"attestation", strings.TrimSuffix(serverBase, "}\n") +
 		"attestation {\ncommand = [\"verify\"]\nurl = \"http://a/{host}\"\nttl = \"1m\"\n}\n}",
 		[]string{"ttl 1m0s is too short", "invalid command", "invalid URL"}},
+	{"attestation without a verifier", strings.TrimSuffix(serverBase, "}\n") + "attestation { ttl = \"9m\" }\n}",
+		[]string{"has no effect without command or url"}},
+	{"events of another format", strings.TrimSuffix(serverBase, "}\n") + "notifications {\nlog \"a\" {\n" +
+		`events = ["instance.*", "*.end", "compute.*", "volume.usage"]` + "\nformat = \"unversioned\"\n}\n}\n}",
+		[]string{`pattern "instance.*" matches no unversioned event`}},
 	{"format of a sink", strings.TrimSuffix(serverBase, "}\n") +
 		"notifications {\nlog \"a\" { format = \"both\" }\n}\n}", []string{`invalid format "both"`}},
 	{"origins", strings.TrimSuffix(serverBase, "}\n") + "api { allowed_origins = [\"*\", \"https://a/\"] }\n}",

@@ -329,7 +329,7 @@ server {
     webhook "audit" {
       url     = "https://user:hunter2@hooks.example.org/kilonova"
       secret  = "hunter2"
-      events  = ["instance.*", "*.error"]
+      events  = ["compute.instance.*", "volume.usage"]
       timeout = "3s"
       format  = "unversioned"
     }

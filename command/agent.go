@@ -46,9 +46,9 @@ configuration.
 
 The agent reads the files of -config, then the environment, then the other
 flags; later values win. On SIGHUP it reads them again and applies changes of
-the log level, TLS and policy files, reserved resources, driver settings, and
-the scheduler's filters, weights and ratios. Other changes need a restart; the
-log lists them. A second interrupt ends the agent at once.
+the log level, TLS and policy files, rate limits, reserved resources, driver
+settings, and the scheduler's settings. Other changes need a restart; the log
+lists them. A second interrupt ends the agent at once.
 
 Environment:
 

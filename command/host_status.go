@@ -130,7 +130,7 @@ func attestationText(a *api.Attestation) string {
 	}
 	text := a.Verdict
 	if !a.At.IsZero() {
-		text += fmt.Sprintf(", verified %s ago", time.Since(a.At.Time).Round(time.Second))
+		text += fmt.Sprintf(", checked %s ago", time.Since(a.At.Time).Round(time.Second))
 	}
 	return text + pick(a.Reason == "", "", ": "+a.Reason) + pick(a.Error == "", "", "; last attempt: "+a.Error)
 }

@@ -185,6 +185,7 @@ func TestOperatorProfile(t *testing.T) {
 	fails(t, "Host h9 could not be found", "operator", "profile", "-host", "h9", "heap")
 	fails(t, "There is no profile", "operator", "profile", "cmdline")
 	require.Equal(t, ExitUsage, run(t, "operator", "profile", "-seconds", "0", "cpu").code)
+	require.Equal(t, ExitUsage, run(t, "operator", "profile", "-seconds", "5", "heap").code)
 	c.becomeMember()
 	fails(t, "kilonova:hosts:profile", "operator", "profile", "-host", "h2", "heap")
 }

@@ -12,6 +12,7 @@ func init() {
 	register(func() *definition {
 		var host string
 		var seconds int
+		var flags *flag.FlagSet
 		return &definition{
 			name: "operator profile", usage: "[options] cpu|heap|goroutine|stacks [FILE]",
 			synopsis: "Save a profile of a server or a client", agent: true, duringOutage: true, min: 1, max: 2,
@@ -19,6 +20,7 @@ func init() {
 				"is text, and is printed if there is no FILE. Profiles have the names of functions and no data. " +
 				"For administrators.",
 			flags: func(set *flag.FlagSet) {
+				flags = set
 				set.StringVar(&host, "host", "", "Id or name of the `HOST` whose client is profiled. Default: the "+
 					"server that answers")
 				set.IntVar(&seconds, "seconds", 10, "Length of the profile cpu, from 1 to 999 `SECONDS`")
@@ -26,6 +28,11 @@ func init() {
 			run: func(ctx context.Context, s *session, args []string) error {
 				if seconds < 1 || seconds > 999 {
 					return usagef("invalid -seconds %d (want 1 to 999)", seconds)
+				}
+				timed := false
+				flags.Visit(func(f *flag.Flag) { timed = timed || f.Name == "seconds" })
+				if timed && args[0] != "cpu" {
+					return usagef("-seconds is only for the profile cpu")
 				}
 				client, err := s.native(ctx)
 				if err != nil {

@@ -122,7 +122,7 @@ func (f *upgradeFacts) serverChecks() []upgradeCheck {
 			checkFailure, "it cannot run here", when(own < f.format, "%s", formats)),
 		checked("server health", "all are healthy", checkFailure, "repair or remove them first", unhealthy),
 		checked("quorum", fmt.Sprint(voters, " voters"), checkWarning, "the APIs fail while a server restarts",
-			when(voters < 3, "%d of 3 voters", voters)),
+			when(voters < 3, "fewer than 3 voters (%d)", voters)),
 		checked("server formats", "none knows a newer format", checkWarning, "an upgrade is under way", ahead),
 		checked("image copies", "complete", checkWarning, "wait, or a restart may make images unavailable", copying),
 	}

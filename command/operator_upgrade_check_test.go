@@ -48,5 +48,5 @@ func TestExitCodesOfTheUpgradeCheck(t *testing.T) {
 	c.core.Info.Peers = []nomadlike.Peer{c.core.Info.Peers[0]}
 	r = run(t, "operator", "upgrade", "check", "-json")
 	require.Equal(t, ExitWaiting, r.code, r.out)
-	require.Contains(t, r.out, "1 of 3 voters")
+	require.Contains(t, r.out, "fewer than 3 voters (1)")
 }

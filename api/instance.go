@@ -42,6 +42,8 @@ type Instance struct {
 	DeletedAt   Time              `json:"deleted_at"`
 	CreateIndex uint64            `json:"create_index"`
 	ModifyIndex uint64            `json:"modify_index"`
+	// DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out.
+	DeviceProperties map[string]string `json:"device_properties,omitempty"`
 }
 
 // Fault is the reason for an instance's error state.

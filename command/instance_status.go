@@ -27,6 +27,7 @@ type instanceStatus struct {
 	Operation   *api.Operation        `json:"operation"`
 	Explanation *api.Explanation      `json:"explanation"`
 	Hardware    *api.InstanceHardware `json:"hardware,omitempty"`
+	Devices     map[string]string     `json:"device_properties,omitempty"`
 }
 
 func runInstanceStatus(ctx context.Context, s *session, args []string) error {
@@ -47,7 +48,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation,
-		native.Hardware}
+		native.Hardware, native.DeviceProperties}
 	status.PowerReason, status.Region = native.PowerReason, connection.regionOf(compute, server.Links)
 	return s.print(status, func(w io.Writer) { status.write(w, connection.namesOfDisks(ctx, &status.instanceView)) })
 }
@@ -80,6 +81,7 @@ func instanceNames(ctx context.Context, client *api.Client) func(id string) stri
 
 func (i *instanceStatus) write(w io.Writer, names map[string]string) {
 	details(w, slices.Concat(i.details(names), [][2]string{{"Partition", i.OnPartition}},
+		pick(len(i.Devices) == 0, nil, [][2]string{{"Properties", cellText(i.Devices)}}),
 		instanceHardwareLines(i.Hardware)))
 	if o := i.Operation; o != nil {
 		_, _ = fmt.Fprintf(w, "\nOperation %s: %s, %s, step %s, attempt %d\n", o.ID, o.Kind, o.Status, o.Step,

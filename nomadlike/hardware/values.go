@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,6 +58,15 @@ func cpuSet(v string) (string, error) {
 	return v, nil
 }
 
+var machineName = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
+
+func machineType(v string) (string, error) {
+	if !machineName.MatchString(v) {
+		return "", errors.New("a name such as q35 or pc-q35-7.2")
+	}
+	return v, nil
+}
+
 func pageSize(v string) (string, error) {
 	_, err := parsePageSize(v)
 	return v, err
@@ -88,6 +98,7 @@ var rules = func() map[string]rule {
 	add(between(0, 15), "redirected_usb_ports")
 	add(cpuSet, "cpu_dedicated_mask cpu_realtime_mask numa_cpus")
 	add(pageSize, "mem_page_size")
+	add(machineType, "machine_type")
 	add(oneOf("shared dedicated mixed"), "cpu_policy")
 	add(oneOf("prefer isolate require"), "cpu_thread_policy")
 	add(oneOf("share isolate"), "emulator_threads_policy")

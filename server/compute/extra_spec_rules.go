@@ -152,7 +152,8 @@ var namespaces = like(
 		group + `|trait` + group)
 
 var exactRules = func() map[string]valueRule {
-	m := map[string]valueRule{"hide_hypervisor_id": boolean, "group_policy": oneOf("isolate", "none")}
+	m := map[string]valueRule{"hide_hypervisor_id": boolean, "group_policy": oneOf("isolate", "none"),
+		"trust:trusted_host": oneOf("trusted", "untrusted", "unknown")}
 	for _, r := range namedRules {
 		for _, name := range strings.Fields(r.names) {
 			m[r.namespace+":"+name] = r.value

@@ -86,3 +86,10 @@ func TestTraitsAreAll(t *testing.T) {
 		}
 	}
 }
+
+func TestExtraSpecOfTrustIsAVerdict(t *testing.T) {
+	t.Parallel()
+	if CheckExtraSpec("trust:trusted_host", "trusted") != nil || CheckExtraSpec("trust:trusted_host", "yes") == nil {
+		t.Error("trust:trusted_host takes other values than verdicts")
+	}
+}

@@ -22,6 +22,13 @@ var deviceProperties = strings.Fields(`hw_boot_menu hw_cdrom_bus hw_disk_bus hw_
 	hw_video_model hw_video_ram hw_vif_model hw_vif_multiqueue_enabled hw_viommu_model hw_virtio_packed_ring
 	hw_watchdog_action`)
 
+// DeviceProperties returns those image properties of an instance that ChangeImageProperties can set.
+func DeviceProperties(ins *instances.Instance) map[string]string {
+	props := maps.Clone(ins.ImageProps)
+	maps.DeleteFunc(props, func(key, _ string) bool { return !slices.Contains(deviceProperties, key) })
+	return props
+}
+
 // ChangeImageProperties sets image properties of a stopped or shelved instance; "" removes one.
 func (s *Service) ChangeImageProperties(ctx context.Context, caller policy.Caller, id structs.InstanceID,
 	changes map[string]string) error {

@@ -201,7 +201,9 @@ func showInstance(r *httpapi.Request) (any, error) {
 		return nil, instanceNotFound(id)
 	}
 	admin := r.Caller.IsAdmin()
-	return viewInstance(i, admin).withContext(st, i, admin), nil
+	v := viewInstance(i, admin).withContext(st, i, admin)
+	v.DeviceProperties = compute.DeviceProperties(i)
+	return v, nil
 }
 
 func instanceNotFound(id structs.InstanceID) error {

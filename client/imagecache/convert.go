@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/confine"
 	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -101,7 +102,7 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	if err != nil {
 		return err
 	}
-	if err := info.checkSelfContained(origin); err != nil {
+	if err := info.checkSelfContained(); err != nil {
 		return structs.Errorf(structs.KindInvalid, "Image %s %s", img.ID, err.Error())
 	}
 	reservation, err := c.reserve(c.measure(ctx, origin, source, info.VirtualSize), "convert image "+img.ID+" to "+
@@ -114,7 +115,7 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	defer func() { _ = os.Remove(tmp) }() // after a success there is nothing to remove
 	began := time.Now()
 	args := slices.Concat([]string{"convert", "-f", source, "-O", target}, qemuimg.Options[format])
-	if _, err := c.qemuImg(ctx, append(args, origin, tmp)...); err != nil {
+	if _, err := c.qemuImg(ctx, origin, tmp, args...); err != nil {
 		return structs.Errorf(structs.KindOf(err), "cannot convert image %s from %s to %s: %w", img.ID,
 			img.DiskFormat, format, err)
 	}
@@ -154,7 +155,7 @@ func (c *Cache) finalize(tmp, path string) error {
 // measure" reports for qcow2, which is close to that of the other formats, because all of them are
 // sparse. If this fails, it returns the size of the virtual disk.
 func (c *Cache) measure(ctx context.Context, path, source string, virtual int64) int64 {
-	out, err := c.qemuImg(ctx, "measure", "--output=json", "-f", source, "-O", "qcow2", path)
+	out, err := c.qemuImg(ctx, path, "", "measure", "--output=json", "-f", source, "-O", "qcow2")
 	var m struct {
 		Required int64 `json:"required"`
 	}
@@ -166,6 +167,7 @@ func (c *Cache) measure(ctx context.Context, path, source string, virtual int64)
 
 // imageInfo has the fields of "qemu-img info" that are used here.
 type imageInfo struct {
+	File           string `json:"filename"`
 	VirtualSize    int64  `json:"virtual-size"`
 	Backing        string `json:"backing-filename"`
 	FormatSpecific struct {
@@ -178,13 +180,14 @@ type imageInfo struct {
 	} `json:"format-specific"`
 }
 
-// checkSelfContained refuses an image that would make QEMU open files other than path.
-func (i *imageInfo) checkSelfContained(path string) error {
+// checkSelfContained refuses an image that would make QEMU open files other than its own.
+func (i *imageInfo) checkSelfContained() error {
 	if i.Backing != "" || i.FormatSpecific.Data.DataFile != "" {
 		return errors.New("refers to another file as its backing or data file, which is not allowed")
 	}
 	for _, e := range i.FormatSpecific.Data.Extents {
-		if e.File != path {
+		// The file of a confined program has no path, only a node that is part of the image's name.
+		if node, ok := strings.CutPrefix(e.File, "json:"); e.File != i.File && !(ok && strings.Contains(i.File, node)) {
 			return errors.New("has its data in another file, which is not allowed")
 		}
 	}
@@ -194,7 +197,7 @@ func (i *imageInfo) checkSelfContained(path string) error {
 // info runs "qemu-img info". The format is always passed, because a guess from the content could be
 // manipulated by the image's owner.
 func (c *Cache) info(ctx context.Context, path, format string) (*imageInfo, error) {
-	out, err := c.qemuImg(ctx, "info", "--output=json", "-f", qemuNames[format], path)
+	out, err := c.qemuImg(ctx, path, "", "info", "--output=json", "-f", qemuNames[format])
 	if err != nil {
 		return nil, err
 	}
@@ -205,20 +208,35 @@ func (c *Cache) info(ctx context.Context, path, format string) (*imageInfo, erro
 	return info, nil
 }
 
-// qemuImg runs qemu-img within ConvertTimeout and returns its output. Kinds of errors: KindInvalid
-// if qemu-img refuses the image, KindNoCapacity if the disk is full, KindTimeout after the time
-// limit, KindNotSupported if qemu-img is not installed.
-func (c *Cache) qemuImg(ctx context.Context, args ...string) ([]byte, error) {
+// runConfined appends the file from to the arguments of a command, then the new file to unless that is "".
+func runConfined(ctx context.Context, cmd *confine.Cmd, from, to string) (err error) {
+	defer func() { err = errors.Join(err, cmd.Close()) }()
+	input, err := cmd.Input(from)
+	if err != nil {
+		return err
+	}
+	cmd.Args = append(cmd.Args, confine.Name(confine.Node{"file": input}))
+	if to != "" {
+		if to, err = cmd.Output(to); err != nil {
+			return err
+		}
+		cmd.Args = append(cmd.Args, to)
+	}
+	return cmd.Run(ctx)
+}
+
+// qemuImg runs a confined qemu-img within ConvertTimeout and returns its output. Kinds of errors:
+// KindInvalid if qemu-img refuses the image, KindNoCapacity if the disk is full, KindTimeout after the
+// time limit, KindNotSupported if qemu-img is not installed.
+func (c *Cache) qemuImg(ctx context.Context, from, to string, args ...string) ([]byte, error) {
 	tool, advice := qemuimg.Find()
 	tool = cmp.Or(c.cfg.QemuImg, tool)
 	limited, cancel := context.WithTimeout(ctx, c.cfg.ConvertTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(limited, tool, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C")
-	cmd.WaitDelay = 10 * time.Second
+	cmd := confine.Command(tool, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
+	err := runConfined(limited, cmd, from, to)
 	switch {
 	case err == nil:
 		return stdout.Bytes(), nil
@@ -227,7 +245,7 @@ func (c *Cache) qemuImg(ctx context.Context, args ...string) ([]byte, error) {
 	case limited.Err() != nil:
 		return nil, structs.Errorf(structs.KindTimeout, "qemu-img %s took longer than %s", args[0],
 			c.cfg.ConvertTimeout)
-	case errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist):
+	case errors.As(err, new(*exec.Error)):
 		return nil, structs.Errorf(structs.KindNotSupported,
 			"%s was not found: install it (%s) or use images of a format that the driver supports: %w", tool, advice,
 			err)

@@ -134,7 +134,8 @@ func TestWrongDiskFormatIsRefused(t *testing.T) {
 func script(t *testing.T, body string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "qemu-img")
-	cmd := exec.Command("sh", "-c", `cat > "$1" && chmod 700 "$1"`, "sh", path)
+	require.NoError(t, os.Chmod(filepath.Dir(filepath.Dir(path)), 0o711)) // the program runs as another user
+	cmd := exec.Command("sh", "-c", `cat > "$1" && chmod 755 "$1"`, "sh", path)
 	cmd.Stdin = strings.NewReader("#!/bin/sh\n" + body)
 	require.NoError(t, cmd.Run())
 	return path
@@ -182,6 +183,16 @@ func TestConversionFailures(t *testing.T) {
 			require.Zero(t, cache.pending)
 		})
 	}
+}
+
+func TestConversionIsNotRoot(t *testing.T) {
+	t.Parallel()
+	s, data := &source{}, []byte("vmdk bytes")
+	c := newCache(t, s, func(cfg *Config) { cfg.QemuImg = script(t, answers+`id -u > $last`) })
+	e, err := c.Get(t.Context(), image(s.add(data), len(data), "vmdk"), []string{"raw"})
+	require.NoError(t, err)
+	defer e.Release()
+	require.Regexp(t, `^[1-9][0-9]*\n$`, string(read(t, e.Path)))
 }
 
 func TestConversionNeedsSpace(t *testing.T) {

@@ -138,7 +138,7 @@ func dial(ctx context.Context, disk *driver.Volume) (*nbd.Conn, error) {
 
 // applyIncrements applies increments to a disk that begins with the data of the full backup in a file.
 func (a *Agent) applyIncrements(ctx context.Context, full File, increments []*images.Image, to *driver.Volume) error {
-	base, err := qemuimg.Image(full.Path, full.Format)
+	base, err := qemuimg.UserImage(full.Path, full.Format)
 	if err != nil {
 		return err
 	}

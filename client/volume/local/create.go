@@ -89,7 +89,7 @@ func (s *Store) build(ctx context.Context, dir string, l *volumes.Layout, from v
 	if err != nil || from.Image == nil {
 		return path, err
 	}
-	image, err := qemuimg.Image(from.Image.Path, from.Image.Format)
+	image, err := qemuimg.UserImage(from.Image.Path, from.Image.Format)
 	if err != nil {
 		return "", err
 	}

@@ -56,7 +56,7 @@ func (d *directory) Manage(ctx context.Context, l *volumes.Layout, name string) 
 }
 
 func (d *directory) convert(ctx context.Context, l *volumes.Layout, file *volume.File) error {
-	source, err := qemuimg.Image(file.Path, file.Format)
+	source, err := qemuimg.UserImage(file.Path, file.Format)
 	if err := cmp.Or(err, d.checkSpace(file.Path)); err != nil {
 		return err
 	}

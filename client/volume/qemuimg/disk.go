@@ -38,11 +38,14 @@ type Disk struct {
 	Passphrase []byte
 	// Env has the variables, as NAME=value, that a program needs to open the node.
 	Env []string
+
+	foreign string // path of a qcow2 file that a user has made
 }
 
 // Decrypted returns the payload of a disk in the LUKS format.
 func (d Disk) Decrypted(passphrase []byte) Disk {
-	return Disk{Node{"driver": "luks", "key-secret": secretID, "file": d.Node}, passphrase, d.Env}
+	luks := Node{"driver": "luks", "key-secret": secretID, "file": d.Node}
+	return Disk{Node: luks, Passphrase: passphrase, Env: d.Env}
 }
 
 // Image returns the disk in a file of format raw or qcow2. A file that refers to others is
@@ -68,6 +71,15 @@ func Image(path, format string) (Disk, error) {
 		}
 	}
 	return Disk{Node: node}, nil
+}
+
+// UserImage is Image for a file that a user has made. In Copy and Size only a confined program parses it.
+func UserImage(path, format string) (Disk, error) {
+	d, err := Image(path, format)
+	if format != "raw" {
+		d.foreign = path
+	}
+	return d, err
 }
 
 func checkFormat(format string) error {

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/program"
+	"github.com/kilonova-cloud/kilonova/internal/confine"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -28,7 +29,7 @@ const Program = "qemu-img"
 // encryption if it has one. The rest of the disk is unchanged. An image that is larger than the disk
 // or refers to other files is KindInvalid.
 func Write(ctx context.Context, path, format string, to *driver.Volume) error {
-	source, err := Image(path, format)
+	source, err := UserImage(path, format)
 	if err != nil {
 		return err
 	}
@@ -62,6 +63,11 @@ func Read(ctx context.Context, from *driver.Volume, path, format string) error {
 // Copy writes all of source to the beginning of target and flushes it. If the target is known to
 // read as zeros, the holes of the source are skipped. Only one of the disks may have a passphrase.
 func Copy(ctx context.Context, source, target Disk, targetIsZero bool) error {
+	if source.foreign != "" {
+		return confine.Export(ctx, source.foreign, "qcow2", func(content confine.Node) error {
+			return Copy(ctx, Disk{Node: content}, target, targetIsZero)
+		})
+	}
 	need, err := Size(ctx, source)
 	if err != nil {
 		return err
@@ -86,7 +92,14 @@ func Copy(ctx context.Context, source, target Disk, targetIsZero bool) error {
 }
 
 // Size returns the number of bytes that a guest sees.
-func Size(ctx context.Context, d Disk) (int64, error) {
+func Size(ctx context.Context, d Disk) (size int64, err error) {
+	if d.foreign != "" {
+		err = confine.Export(ctx, d.foreign, "qcow2", func(content confine.Node) error {
+			size, err = Size(ctx, Disk{Node: content})
+			return err
+		})
+		return size, err
+	}
 	top := maps.Clone(d.Node)
 	if _, chained := top["backing"]; chained {
 		top["backing"] = nil // this command refuses options for the files that it does not open

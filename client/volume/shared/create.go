@@ -71,7 +71,7 @@ func writeImage(ctx context.Context, file *volume.File, to qemuimg.Disk) error {
 	if file == nil {
 		return nil
 	}
-	image, err := qemuimg.Image(file.Path, file.Format)
+	image, err := qemuimg.UserImage(file.Path, file.Format)
 	if err != nil {
 		return err
 	}

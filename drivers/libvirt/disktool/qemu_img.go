@@ -1,6 +1,7 @@
 package disktool
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -15,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -36,12 +38,22 @@ type ImageInfo struct {
 
 // Info reads the header of a file in the stated format. It opens no backing file.
 func (q QemuImg) Info(ctx context.Context, path, format string) (*ImageInfo, error) {
-	raw, err := Run(ctx, string(q), "info", "--output=json", "--force-share", "-f", format, "--", path)
+	ctx, cancel := context.WithTimeout(ctx, confine.HeaderTimeout)
+	defer cancel()
+	command := confine.Command(string(q), "info", "--output=json", "-f", format)
+	defer command.Close()
+	file, err := command.Input(path)
 	if err != nil {
 		return nil, err
 	}
+	var stdout, stderr bytes.Buffer
+	command.Stdout, command.Stderr = &stdout, &stderr
+	command.Args = append(command.Args, confine.Name(confine.Node{"file": file}))
+	if err := command.Run(ctx); err != nil {
+		return nil, failure(ctx, string(q), err, stderr.String())
+	}
 	info := &ImageInfo{}
-	if err := json.Unmarshal(raw, info); err != nil {
+	if err := json.Unmarshal(stdout.Bytes(), info); err != nil {
 		return nil, fmt.Errorf("qemu-img's answer is not understood: %w", err)
 	}
 	return info, nil
@@ -81,7 +93,7 @@ func (q QemuImg) Size(ctx context.Context, d *domain.Disk) (int64, error) {
 func (q QemuImg) Create(ctx context.Context, d *domain.Disk, size int64, base *domain.Disk) (err error) {
 	args := []string{"create", "-q", "-f", "qcow2"}
 	if base != nil {
-		args = append(args, "-F", base.Format, "-b", base.Path)
+		args = append(args, "-u", "-F", base.Format, "-b", base.Path) // -u: without opening the base
 	}
 	if d.Secret != "" { // the key is random, so its derivation may be short
 		args = append(args, "-o", "encrypt.format=luks,encrypt.iter-time=10,encrypt.key-secret="+secretID)
@@ -101,21 +113,31 @@ const secretID = "key"
 
 // run executes a command. It passes the key of a disk through a pipe, so that no file has it.
 func (q QemuImg) run(ctx context.Context, d *domain.Disk, args []string) error {
-	if d.Secret != "" || d.Pool != nil {
-		if d.Key == nil {
-			return driver.Errorf(driver.KindConflict, "the key of the disk %s is not known", d.Path)
-		}
-		args = slices.Insert(slices.Clone(args), 1, "--object", "secret,file=/dev/stdin,id="+secretID)
+	key, err := keyArguments(d)
+	if err == nil {
+		_, err = runWith(ctx, d.Key, string(q), slices.Insert(slices.Clone(args), 1, key...)...)
 	}
-	_, err := runWith(ctx, d.Key, string(q), args...)
 	return err
+}
+
+// keyArguments make a program read the key of a disk, if it has one, from its standard input.
+func keyArguments(d *domain.Disk) ([]string, error) {
+	switch {
+	case d.Secret == "" && d.Pool == nil:
+		return nil, nil
+	case d.Key == nil:
+		return nil, driver.Errorf(driver.KindConflict, "the key of the disk %s is not known", d.Path)
+	}
+	return []string{"--object", "secret,file=/dev/stdin,id=" + secretID}, nil
 }
 
 // CopyTo writes the content of a disk to a new file that needs no other. The copy of an encrypted disk
 // is a qcow2 file with the same key.
 func (q QemuImg) CopyTo(ctx context.Context, from *domain.Disk, path, format string) error {
 	if from.Secret == "" {
-		return q.runOn(ctx, from, []string{"convert", "-q", "-O", format}, path)
+		return q.withChain(ctx, from, func(name string) error {
+			return q.run(ctx, from, []string{"convert", "-q", "-O", format, "--", name, path})
+		})
 	}
 	to := &domain.Disk{Path: path, Format: "qcow2", Secret: from.Secret, Key: from.Key}
 	size, err := q.Size(ctx, from)
@@ -135,10 +157,17 @@ func (q QemuImg) CopyInto(ctx context.Context, from, to *domain.Disk) error {
 	if !to.Block {
 		args = append(args, "--target-is-zero")
 	}
+	write := func(name string) error { return q.run(ctx, to, append(args, "--", name, ChainOf(to))) }
+	if from.Format == "raw" || from.Base != nil || from.Secret != "" {
+		return q.withChain(ctx, from, write)
+	}
+	// It may be a user's image.
 	if err := checkDataFile(from); err != nil {
 		return err
 	}
-	return q.run(ctx, to, append(args, "--", ChainOf(from), ChainOf(to)))
+	return confine.Export(ctx, from.Path, from.Format, func(content confine.Node) error {
+		return write(confine.Name(content))
+	})
 }
 
 // Resize gives a disk a new size in bytes.
@@ -151,12 +180,45 @@ func (q QemuImg) Check(ctx context.Context, d *domain.Disk) error {
 	return q.runOn(ctx, d, []string{"check", "-q", "-r", "leaks"})
 }
 
-// runOn runs a command with a disk as its first argument.
+// runOn runs a command on a disk, which is its first argument, without the disk's base.
 func (q QemuImg) runOn(ctx context.Context, d *domain.Disk, command []string, args ...string) error {
 	if err := checkDataFile(d); err != nil {
 		return err
 	}
-	return q.run(ctx, d, slices.Concat(command, []string{"--", ChainOf(d)}, args))
+	top := *d
+	top.Base = nil
+	return q.run(ctx, d, slices.Concat(command, []string{"--", ChainOf(&top)}, args))
+}
+
+// withChain calls use with a name like that of ChainOf. The base is a user's image, so only a confined
+// program parses it.
+func (q QemuImg) withChain(ctx context.Context, d *domain.Disk, use func(name string) error) error {
+	if err := checkDataFile(d); err != nil {
+		return err
+	}
+	if d.Base == nil || d.Base.Format == "raw" {
+		return use(ChainOf(d))
+	}
+	// QEMU adds the path in a header to the options of the backing node, unless they have a path themselves.
+	// An empty layer in between has one, and none in its header.
+	dir, err := os.MkdirTemp("", "kilonova-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	layer := &domain.Disk{Path: filepath.Join(dir, "layer"), Format: "qcow2"}
+	size, err := q.Size(ctx, d.Base)
+	if err == nil {
+		err = q.Create(ctx, layer, size, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return confine.Export(ctx, d.Base.Path, d.Base.Format, func(content confine.Node) error {
+		top, between := nodeOf(d), nodeOf(layer)
+		top["backing"], between["backing"] = between, content
+		return use(confine.Name(top))
+	})
 }
 
 // checkDataFile refuses a disk that keeps its data in another file: QEMU can write the header, and
@@ -187,27 +249,24 @@ func hasDataFile(path string) (bool, error) {
 
 // ChainOf returns a name under which qemu-img opens a disk with its base, and with no backing file
 // that a header names.
-func ChainOf(d *domain.Disk) string {
-	var node func(*domain.Disk) map[string]any
-	node = func(d *domain.Disk) map[string]any {
-		if d == nil {
-			return nil
-		}
-		n := map[string]any{"driver": d.Format, "file": map[string]string{"filename": d.Path}}
-		if p := d.Pool; p != nil {
-			n["file"] = map[string]string{"driver": "rbd", "pool": p.Name, "image": d.Image(), "conf": p.ConfigFile,
-				"user": p.User, "key-secret": secretID}
-		}
-		if d.Format == "qcow2" {
-			n["backing"] = node(d.Base)
-		}
-		if d.Secret != "" { // with the format, QEMU refuses a file that is not encrypted
-			n["encrypt"] = map[string]string{"format": "luks", "key-secret": secretID}
-		}
-		return n
+func ChainOf(d *domain.Disk) string { return confine.Name(nodeOf(d)) }
+
+func nodeOf(d *domain.Disk) confine.Node {
+	if d == nil {
+		return nil
 	}
-	raw, _ := json.Marshal(node(d)) // of strings
-	return "json:" + string(raw)
+	n := confine.Node{"driver": d.Format, "file": confine.Node{"filename": d.Path}}
+	if p := d.Pool; p != nil {
+		n["file"] = confine.Node{"driver": "rbd", "pool": p.Name, "image": d.Image(), "conf": p.ConfigFile,
+			"user": p.User, "key-secret": secretID}
+	}
+	if d.Format == "qcow2" {
+		n["backing"] = nodeOf(d.Base)
+	}
+	if d.Secret != "" { // with the format, QEMU refuses a file that is not encrypted
+		n["encrypt"] = confine.Node{"format": "luks", "key-secret": secretID}
+	}
+	return n
 }
 
 // BackingFile returns the file that a qcow2 file is an overlay on; "" when it is none, or no qcow2

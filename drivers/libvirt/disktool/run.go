@@ -3,6 +3,7 @@ package disktool
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,19 +41,23 @@ func runWith(ctx context.Context, input []byte, program string, args ...string) 
 	}
 	// A killed program's children may hold the pipes open.
 	command.WaitDelay = 2 * time.Second
-	err := command.Run()
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case errors.Is(err, exec.ErrNotFound):
-		return nil, driver.Errorf(driver.KindInternal,
-			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
-				"dosfstools, ntfs-3g, open-iscsi, multipath-tools, ceph-common)", program)
-	case err != nil && strings.Contains(stderr.String(), "No space left on device"):
-		return nil, fmt.Errorf("%s: %w", program, syscall.ENOSPC)
-	case err != nil:
-		return nil, fmt.Errorf("%s: %w: %s", program, err,
-			strings.ReplaceAll(strings.TrimSpace(stderr.String()), "\n", "; "))
+	if err := cmp.Or(command.Run(), ctx.Err()); err != nil {
+		return nil, failure(ctx, program, err, stderr.String())
 	}
 	return stdout.Bytes(), nil
+}
+
+// failure explains the error of a program.
+func failure(ctx context.Context, program string, err error, stderr string) error {
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, exec.ErrNotFound):
+		return driver.Errorf(driver.KindInternal,
+			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
+				"dosfstools, ntfs-3g, open-iscsi, multipath-tools, ceph-common)", program)
+	case strings.Contains(stderr, "No space left on device"):
+		return fmt.Errorf("%s: %w", program, syscall.ENOSPC)
+	}
+	return fmt.Errorf("%s: %w: %s", program, err, strings.ReplaceAll(strings.TrimSpace(stderr), "\n", "; "))
 }

@@ -1,0 +1,85 @@
+package confine
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+)
+
+func needRoot(t *testing.T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("only root can change its user")
+	}
+}
+
+func TestProgramIsUnprivileged(t *testing.T) {
+	t.Parallel()
+	needRoot(t)
+	dir := t.TempDir()
+	private, output := filepath.Join(dir, "private"), filepath.Join(dir, "output")
+	require.NoError(t, os.WriteFile(private, []byte("secret"), 0o640))
+	c := Command("sh", "-c", `{ id -u; id -G; ulimit -d; cat "$1"; grep -E 'CapEff|NoNewPrivs' /proc/self/status; } >$0`)
+	name, err := c.Output(output)
+	require.NoError(t, err)
+	c.Args = append(c.Args, name, private)
+	require.NoError(t, c.Run(t.Context()))
+	require.NoError(t, c.Close())
+
+	id, _ := c.user()
+	require.NotZero(t, id)
+	got, err := os.ReadFile(output)
+	require.NoError(t, err)
+	require.Equal(t, []string{strconv.Itoa(id), strconv.Itoa(id), "2097152", "CapEff:", "0000000000000000",
+		"NoNewPrivs:", "1"}, strings.Fields(string(got)))
+	owner, err := exec.Command("stat", "-c", "%u %a", output).Output()
+	require.NoError(t, err)
+	require.Equal(t, "0 600\n", string(owner))
+}
+
+func TestDeadlineEndsProgram(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	c := Command("sh", "-c", "sleep 60; :")
+	require.ErrorIs(t, c.Run(ctx), context.DeadlineExceeded)
+	require.Equal(t, "signal: killed", c.ProcessState.String())
+}
+
+// TestCapabilitiesOfTheService repeats the other tests without CAP_KILL and the like.
+func TestCapabilitiesOfTheService(t *testing.T) {
+	t.Parallel()
+	needRoot(t)
+	testtool.Need(t, "setpriv")
+	out, err := exec.Command("setpriv", "--bounding-set=-all,+chown,+dac_override,+fowner,+setgid,+setuid", os.Args[0],
+		"-test.run=Program|Export").CombinedOutput()
+	require.NoError(t, err, "%s", out)
+}
+
+func TestExport(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img")
+	dir := t.TempDir()
+	raw, image, back := filepath.Join(dir, "raw"), filepath.Join(dir, "image"), filepath.Join(dir, "back")
+	data := bytes.Repeat([]byte("kilonova"), 1<<17)
+	require.NoError(t, os.WriteFile(raw, data, 0o600))
+	require.NoError(t, exec.Command("qemu-img", "convert", "-c", "-O", "qcow2", raw, image).Run())
+	require.NoError(t, os.Chmod(image, 0o600))
+	read := func(n Node) error { return exec.Command("qemu-img", "convert", Name(n), back).Run() }
+
+	require.NoError(t, Export(t.Context(), image, "qcow2", read))
+	got, err := os.ReadFile(back)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(data, got))
+	require.ErrorContains(t, Export(t.Context(), raw, "qcow2", read), "not in qcow2 format")
+}

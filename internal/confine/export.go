@@ -1,0 +1,83 @@
+package confine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// Export calls use with a raw node that has the content of an image. A confined qemu-nbd parses the
+// image meanwhile, so the program that reads the node can have keys and write disks.
+func Export(ctx context.Context, path, format string, use func(Node) error) error {
+	return serve(ctx, func(c *Cmd) error {
+		file, err := c.Input(path)
+		image := Node{"driver": format, "file": file}
+		if format == "qcow2" {
+			image["backing"] = nil
+		}
+		c.Args = append(c.Args, "--read-only", Name(image))
+		return err
+	}, func(socket string) error {
+		return use(Node{"driver": "raw", "file": Node{"driver": "nbd", "server": Node{"type": "unix", "path": socket}}})
+	})
+}
+
+// Share calls use with the socket of an NBD server for a disk, in a new directory. The server keeps the
+// agent's rights. args are for qemu-nbd, and input is its standard input. Its client must flush the disk.
+func Share(ctx context.Context, input []byte, args []string, use func(socket string) error) error {
+	return serve(ctx, func(c *Cmd) error {
+		c.trusted, c.Stdin, c.Args = true, bytes.NewReader(input), append(c.Args, args...)
+		return nil
+	}, use)
+}
+
+// serve runs qemu-nbd during use. The socket listens before the program starts, as with systemd.
+func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string) error) error {
+	if _, err := exec.LookPath("qemu-nbd"); err != nil {
+		return fmt.Errorf("%w (it comes with qemu-img)", err)
+	}
+	dir, err := os.MkdirTemp("", "kilonova-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	socket := filepath.Join(dir, "nbd")
+	listener, err := listen(socket)
+	if err != nil {
+		return err
+	}
+	c := Command("/bin/sh", "-c", `LISTEN_FDS=1 LISTEN_PID=$$ exec qemu-nbd --persistent --shared=4 "$@"`, "sh")
+	var stderr bytes.Buffer
+	c.Stderr, c.ExtraFiles = &stderr, []*os.File{listener}
+	if err := prepare(c); err != nil {
+		return errors.Join(err, c.Close())
+	}
+	ctx, stop := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() {
+		err := c.Run(ctx)
+		ended <- errors.Join(err, c.Close()) // without the listener, waiting clients fail
+	}()
+	err = use(socket)
+	stop()
+	if failed := <-ended; err != nil && !errors.Is(failed, context.Canceled) {
+		return fmt.Errorf("%w; qemu-nbd: %v: %s", err, failed, strings.TrimSpace(stderr.String()))
+	}
+	return err
+}
+
+func listen(socket string) (*os.File, error) {
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: socket})
+	if err != nil {
+		return nil, err
+	}
+	defer listener.Close()
+	listener.SetUnlinkOnClose(false)
+	return listener.File()
+}

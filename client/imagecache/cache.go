@@ -37,6 +37,8 @@ type Config struct {
 	// Fetched, if set, is called after an image was fetched completely and can be opened with
 	// OpenOrigin. It must not block.
 	Fetched func(sha512 string)
+	// RBD permits copies from Ceph, which are tried before Fetch.
+	RBD RBD
 	// QemuImg is the path of qemu-img. Default: qemu-img in PATH, or where Windows has QEMU.
 	QemuImg string
 	// ConvertTimeout limits the time for one conversion. Default 30 minutes.
@@ -86,11 +88,14 @@ type Image struct {
 	Size        int64  // bytes of the file
 	DiskFormat  string // disk format in the Image API
 	VirtualSize int64  // size of the virtual disk in bytes; 0 if unknown
+	// RBDLocations are the rbd:// URLs that an external Glance names.
+	RBDLocations []string
 }
 
 // ImageOf returns the properties of a stored image.
 func ImageOf(i *images.Image) Image {
-	return Image{ID: string(i.ID), SHA512: i.SHA512, Size: i.Size, DiskFormat: i.DiskFormat, VirtualSize: i.VirtualSize}
+	return Image{ID: string(i.ID), SHA512: i.SHA512, Size: i.Size, DiskFormat: i.DiskFormat, VirtualSize: i.VirtualSize,
+		RBDLocations: i.RBDLocations}
 }
 
 // Cache has the images on the local disk. Its methods may be called concurrently.

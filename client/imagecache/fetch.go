@@ -55,6 +55,7 @@ type download struct {
 	hash  hash.Hash
 	have  int64         // number of bytes in file and hash
 	req   *FetchRequest // shared by both attempts of fetch
+	tried []string      // locations in Ceph
 }
 
 // fetchOnce completes the partial file and verifies it.
@@ -170,7 +171,7 @@ func retriable(err error) bool {
 // stream appends the data of one stream to the file.
 func (d *download) stream(ctx context.Context, res *reservation) error {
 	d.req.Offset = d.have
-	r, err := d.cache.cfg.Fetch(ctx, *d.req)
+	r, err := d.open(ctx)
 	if err != nil {
 		return err
 	}

@@ -275,7 +275,7 @@ func (a *agent) newImages(dir string) (*imageSource, error) {
 	from := &client.ImageFetcher{Pool: a.pool, Servers: a.servers, Self: a.rpcAddr}
 	var err error
 	i.cache, err = imagecache.New(imagecache.Config{Dir: dir, Fetch: from.Fetch, Fetched: i.fetched,
-		Logger: a.logger.Named("images")})
+		RBD: imagecache.RBD(a.config.Client.ImageRBD), Logger: a.logger.Named("images")})
 	return i, err
 }
 

@@ -67,6 +67,7 @@ type Client struct {
 	Network  Network  `hcl:"network,block"`
 	VeNCrypt VeNCrypt `hcl:"vencrypt,block"`
 	Volumes  Volumes  `hcl:"volumes,block"`
+	ImageRBD ImageRBD `hcl:"image_rbd,block"`
 }
 
 // Volumes is the volumes block within client: the host's [volume store](storage.md). With the fake

@@ -26,6 +26,9 @@ type Image struct {
 	Mode string `hcl:"mode,optional" default:"builtin" json:"-"`
 
 	External `json:"glance"`
+	// Further endpoints of the same Glance, which a server uses in turn when one fails. Nova's
+	// `api_servers`.
+	FallbackEndpoints []string `hcl:"fallback_endpoints,optional"`
 
 	// Limit of a project's image data in MiB. An upload is checked when it begins, by the size that
 	// it announces, and when it ends.
@@ -102,8 +105,14 @@ func (r *resolver) image() {
 	case "builtin":
 		r.requireMode(imagePath, "glance", i.External)
 		i.External = External{}
+		if len(i.FallbackEndpoints) > 0 {
+			r.errorf(imagePath+".fallback_endpoints", `has no effect without %s.mode = "glance"`, imagePath)
+		}
 	case "glance":
 		r.externalService(imagePath, i.Mode, "https://glance.example.org:9292", &i.External)
+		for _, endpoint := range i.FallbackEndpoints {
+			r.url(imagePath+".fallback_endpoints", endpoint, "https://glance2.example.org:9292")
+		}
 	default:
 		r.errorf(imagePath+".mode", `invalid mode %q (want "builtin" or "glance")`, i.Mode)
 	}
@@ -186,7 +195,7 @@ func (i *Image) Client(logger hclog.Logger) (*glance.Client, error) {
 	}
 	return glance.New(glance.Config{Endpoint: i.Endpoint, AuthURL: i.AuthURL, Username: i.Username,
 		Password: i.Password, UserDomain: i.UserDomain, Project: i.Project,
-		ProjectDomain: i.ProjectDomain, Transport: transport, Logger: logger}), nil
+		ProjectDomain: i.ProjectDomain, Transport: transport, Logger: logger, Fallbacks: i.FallbackEndpoints}), nil
 }
 
 // Limits returns the limits by their names.

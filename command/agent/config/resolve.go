@@ -49,6 +49,7 @@ func (l *loader) resolve(sys system) {
 	r.server()
 	r.client()
 	r.vendorData()
+	r.imageRBD()
 	r.roles()
 	r.gossip()
 	r.endpoints()

@@ -54,6 +54,8 @@ type Image struct {
 	External  bool         `codec:"ext,omitempty"`
 	CreatedAt structs.Time `codec:"created"`
 	UpdatedAt structs.Time `codec:"updated"`
+	// the rbd:// URLs of an external image
+	RBDLocations []string `codec:"rbd,omitempty" since:"15,drop"`
 }
 
 // HasData reports whether the image's bytes are stored.
@@ -65,6 +67,7 @@ func (i *Image) Copy() *Image {
 	c.Tags = append([]string(nil), i.Tags...)
 	c.Servers = append([]structs.ServerID(nil), i.Servers...)
 	c.Stores = append([]string(nil), i.Stores...)
+	c.RBDLocations = append([]string(nil), i.RBDLocations...)
 	c.Properties = maps.Clone(i.Properties)
 	return &c
 }

@@ -8,6 +8,7 @@
 package glance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -25,8 +26,9 @@ import (
 // Config describes the Glance service and the service user. The user's role must permit reading and
 // deleting any image and uploading data for any project; admin does by Glance's defaults.
 type Config struct {
-	Endpoint      string // as in the service catalog, for example https://glance.example.org:9292
-	AuthURL       string // v3 endpoint of the Identity service that Glance uses
+	Endpoint      string   // as in the service catalog, for example https://glance.example.org:9292
+	Fallbacks     []string // further endpoints of the same service
+	AuthURL       string   // v3 endpoint of the Identity service that Glance uses
 	Username      string
 	Password      string
 	UserDomain    string            // name; "" selects Default
@@ -63,6 +65,13 @@ func New(c Config) *Client {
 		c.Logger = hclog.NewNullLogger()
 	}
 	c.Endpoint = strings.TrimRight(c.Endpoint, "/")
+	if len(c.Fallbacks) > 0 {
+		f := &failover{endpoints: []string{c.Endpoint}, next: cmp.Or(c.Transport, http.DefaultTransport), log: c.Logger}
+		for _, endpoint := range c.Fallbacks {
+			f.endpoints = append(f.endpoints, strings.TrimRight(endpoint, "/"))
+		}
+		c.Transport = f
+	}
 	return &Client{cfg: c, log: c.Logger}
 }
 

@@ -13,27 +13,33 @@ import (
 
 // record is an image in Glance's API.
 type record struct {
-	ID              string   `json:"id"`
-	Name            *string  `json:"name"`
-	Owner           *string  `json:"owner"`
-	Status          string   `json:"status"`
-	Visibility      string   `json:"visibility"`
-	DiskFormat      *string  `json:"disk_format"`
-	ContainerFormat *string  `json:"container_format"`
-	MinDisk         int64    `json:"min_disk"`
-	MinRAM          int64    `json:"min_ram"`
-	Protected       bool     `json:"protected"`
-	Hidden          bool     `json:"os_hidden"`
-	Tags            []string `json:"tags"`
-	Size            *int64   `json:"size"`
-	VirtualSize     *int64   `json:"virtual_size"`
-	Checksum        *string  `json:"checksum"`
-	HashAlgo        *string  `json:"os_hash_algo"`
-	HashValue       *string  `json:"os_hash_value"`
-	CreatedAt       string   `json:"created_at"`
-	UpdatedAt       string   `json:"updated_at"`
+	ID              string     `json:"id"`
+	Name            *string    `json:"name"`
+	Owner           *string    `json:"owner"`
+	Status          string     `json:"status"`
+	Visibility      string     `json:"visibility"`
+	DiskFormat      *string    `json:"disk_format"`
+	ContainerFormat *string    `json:"container_format"`
+	MinDisk         int64      `json:"min_disk"`
+	MinRAM          int64      `json:"min_ram"`
+	Protected       bool       `json:"protected"`
+	Hidden          bool       `json:"os_hidden"`
+	Tags            []string   `json:"tags"`
+	Size            *int64     `json:"size"`
+	VirtualSize     *int64     `json:"virtual_size"`
+	Checksum        *string    `json:"checksum"`
+	HashAlgo        *string    `json:"os_hash_algo"`
+	HashValue       *string    `json:"os_hash_value"`
+	CreatedAt       string     `json:"created_at"`
+	UpdatedAt       string     `json:"updated_at"`
+	DirectURL       string     `json:"direct_url"`
+	Locations       []location `json:"locations"`
 
 	properties map[string]string
+}
+
+type location struct {
+	URL string `json:"url"`
 }
 
 // attributes are the fields of an image that are not user-defined properties.
@@ -86,6 +92,11 @@ func (v *record) image() *images.Image {
 	}
 	if len(i.Properties) == 0 {
 		i.Properties = nil
+	}
+	for _, l := range append([]location{{v.DirectURL}}, v.Locations...) { // other schemes can have passwords
+		if strings.HasPrefix(l.URL, "rbd://") && !slices.Contains(i.RBDLocations, l.URL) {
+			i.RBDLocations = append(i.RBDLocations, l.URL)
+		}
 	}
 	if value(v.HashAlgo) == sha512Algo {
 		i.SHA512 = strings.ToLower(value(v.HashValue))

@@ -241,6 +241,8 @@ server {
     project_domain = "Services"
     ca_file        = "DIR/ca.pem"
 
+    fallback_endpoints = ["https://glance2.example.org:9292"]
+
     image_size_total      = 10240
     image_stage_total     = 2048
     image_count_total     = 50
@@ -351,6 +353,13 @@ client {
   cpu_metrics        = true
 
   config_drive_format = "vfat"
+
+  image_rbd {
+    pools     = ["images"]
+    ceph_conf = "DIR/ceph.conf"
+    user      = "reader"
+    keyring   = "DIR/reader.keyring"
+  }
 
   resume_guests_state_on_host_boot = false
   ceph_key_files                   = { cinder = "DIR/cinder-password" }

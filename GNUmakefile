@@ -19,7 +19,7 @@ DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
 # Packages whose tests run other projects' services, and the end-to-end tests that do.
-SERVICES      := ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
+SERVICES      := ./client/imagecache ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
 SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
 # The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
 VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)
@@ -161,6 +161,7 @@ e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volume
 	scripts/deps/install services
 	$(GO_E2E) -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
 	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
+	$(GO_RACE) -count=1 -timeout 20m -run WithGuestfs ./drivers/libvirt -guestfs
 
 .PHONY: e2e-regions
 e2e-regions: build ## Test three regions with broken links and killed leaders (root; after make deps)

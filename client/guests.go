@@ -65,6 +65,15 @@ func (h *Host) fetchGuest(ctx context.Context, id structs.InstanceID) (*guestdat
 		KnowsOptions: true})
 }
 
+// interfacesFile asks a server, because the guest's ports are new.
+func (h *Host) interfacesFile(ctx context.Context, id structs.InstanceID) ([]byte, error) {
+	g, err := h.fetchGuest(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return g.InterfacesFile(), nil
+}
+
 func (g *guestData) forget(id structs.InstanceID) {
 	g.mu.Lock()
 	delete(g.guests, id)

@@ -99,7 +99,7 @@ func (h *Host) setDriver(d driver.Driver) {
 		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		HardwareNotes: h.hardwareNotes(),
 		Fetch:         h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
-		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon}
+		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon, InterfacesFile: h.interfacesFile}
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
 	}

@@ -21,7 +21,13 @@ func (c *Client) diagnostics(ctx context.Context, req *instances.DiagnosticsRequ
 	if err != nil {
 		return nil, runner.Translate(err)
 	}
-	return diagnosticsOf(d), nil
+	out := diagnosticsOf(d)
+	if prober, ok := h.driver.(driver.GuestAgentProber); ok {
+		if agent, err := prober.ProbeGuestAgent(ctx, string(req.InstanceID)); err == nil {
+			out.GuestAgent = new(instances.GuestAgent(*agent))
+		}
+	}
+	return out, nil
 }
 
 // consoleEndpoint serves Client.ConsoleEndpoint: the address of a guest's console. The path of a

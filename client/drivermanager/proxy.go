@@ -307,6 +307,11 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 	return ask(ctx, d, func(c *driver.Client) (*driver.ConsoleEndpoint, error) { return c.ConsoleEndpoint(ctx, req) })
 }
 
+// ProbeGuestAgent implements driver.GuestAgentProber.
+func (d *Driver) ProbeGuestAgent(ctx context.Context, id string) (*driver.GuestAgent, error) {
+	return ask(ctx, d, func(c *driver.Client) (*driver.GuestAgent, error) { return c.ProbeGuestAgent(ctx, id) })
+}
+
 // Diagnostics implements driver.Driver.
 func (d *Driver) Diagnostics(ctx context.Context, ref *driver.InstanceRef) (*driver.Diagnostics, error) {
 	return ask(ctx, d, func(c *driver.Client) (*driver.Diagnostics, error) { return c.Diagnostics(ctx, ref) })

@@ -48,6 +48,8 @@ type Config struct {
 	Volumes Volumes
 	// ConfigDrives has the config drives of the host. nil creates none.
 	ConfigDrives ConfigDrives
+	// InterfacesFile returns driver.InstanceSpec.InterfacesFile, for a driver that wants it.
+	InterfacesFile func(ctx context.Context, id structs.InstanceID) ([]byte, error)
 	// SecretKey decrypts the passwords in operations.
 	SecretKey nomadlike.SecretKey
 	// Admit is called before a step, with the term that DoInTerm received. The step is cancelled when

@@ -274,7 +274,9 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 	// Only a build injects files. Like Nova, an evacuation does not, and an unshelved disk has
 	// them.
 	if operation.Creates(j.work.Operation.Kind) {
-		spec.Files = j.files()
+		if err := j.addFiles(ctx, spec); err != nil {
+			return instances.PowerNoState, err
+		}
 	}
 	if spec.Image != nil && spec.Image.ID == string(j.work.Instance.ShelvedImageID) &&
 		spec.Image.VirtualSize > spec.RootGiB<<30 {
@@ -431,7 +433,10 @@ func stepRebuild(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerNoState, err
 	}
 	spec := j.spec()
-	spec.PowerOn, spec.Files = j.work.Operation.Args.PriorVM != instances.VMStopped, j.files()
+	spec.PowerOn = j.work.Operation.Args.PriorVM != instances.VMStopped
+	if err := j.addFiles(ctx, spec); err != nil {
+		return j.power(ctx), err
+	}
 	if j.work.Operation.Args.RootOnVolume {
 		if err := j.reimageRoot(ctx); err != nil {
 			return j.power(ctx), err
@@ -515,13 +520,15 @@ func (j *job) spec() *driver.InstanceSpec {
 	return s
 }
 
-// files returns the files that the user wants injected into a new root disk.
-func (j *job) files() []driver.File {
-	var files []driver.File
+// addFiles adds the files that are injected into a new root disk.
+func (j *job) addFiles(ctx context.Context, spec *driver.InstanceSpec) (err error) {
 	for _, f := range j.work.Instance.Files {
-		files = append(files, driver.File{Path: f.Path, Contents: f.Contents})
+		spec.Files = append(spec.Files, driver.File{Path: f.Path, Contents: f.Contents})
 	}
-	return files
+	if j.r.capabilities().WantsInterfacesFile {
+		spec.InterfacesFile, err = j.r.cfg.InterfacesFile(ctx, j.work.Instance.ID)
+	}
+	return err
 }
 
 // SpecOf converts an instance to the specification for a driver. It does not set Image, Files and

@@ -256,6 +256,21 @@ func (d *Driver) ResetLinks(ctx context.Context, instanceID string) error {
 	})
 }
 
+// ProbeGuestAgent implements driver.GuestAgentProber. Each running guest has an agent.
+func (d *Driver) ProbeGuestAgent(ctx context.Context, instanceID string) (*driver.GuestAgent, error) {
+	agent := &driver.GuestAgent{}
+	return agent, d.do(ctx, "probe_guest_agent", instanceID, func() error {
+		g := d.guests[instanceID]
+		if g == nil || g.State != stateDefined {
+			return missing(instanceID)
+		}
+		if g.Power == driver.PowerRunning {
+			agent.Answers, agent.Version = true, version
+		}
+		return nil
+	})
+}
+
 // Interfaces returns the interfaces of a guest, which must not be changed.
 func (d *Driver) Interfaces(instanceID string) []driver.Interface {
 	d.mu.Lock()

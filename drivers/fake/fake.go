@@ -141,10 +141,11 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		config = defaults()
 	}
 	return &driver.Capabilities{
-		Name:                Name,
-		Version:             version,
-		ImageFormats:        config.ImageFormats,
-		Methods:             append(driver.OptionalMethods(), driver.MethodUpdateInterface, driver.MethodResetLinks),
+		Name:         Name,
+		Version:      version,
+		ImageFormats: config.ImageFormats,
+		Methods: append(driver.OptionalMethods(), driver.MethodUpdateInterface, driver.MethodResetLinks,
+			driver.MethodProbeGuestAgent),
 		InterfaceKinds:      config.InterfaceKinds,
 		VolumeKinds:         config.VolumeKinds,
 		MigrationNeedsImage: config.MigrationNeedsImage,

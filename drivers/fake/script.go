@@ -30,7 +30,8 @@ type rule struct {
 // methods are the names of driver.Driver's methods as the configuration writes them.
 var methods = func() map[string]bool {
 	t := reflect.TypeFor[driver.Driver]()
-	m := map[string]bool{snake(driver.MethodUpdateInterface): true, snake(driver.MethodResetLinks): true}
+	m := map[string]bool{snake(driver.MethodUpdateInterface): true, snake(driver.MethodResetLinks): true,
+		snake(driver.MethodProbeGuestAgent): true}
 	for i := range t.NumMethod() {
 		m[snake(t.Method(i).Name)] = true
 	}

@@ -20,8 +20,8 @@ import (
 
 // Check tests this machine for a configuration, as a running driver does for its fingerprint. It
 // changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security,
-// disk and, if they are used, aarch64 and multipath; only libvirt and disk remain while libvirt does
-// not answer. It may take as long as call_timeout and kvm_probe_timeout together.
+// disk and, if they are used, aarch64, multipath and injection; only libvirt and disk remain while
+// libvirt does not answer. It may take as long as call_timeout and kvm_probe_timeout together.
 func Check(ctx context.Context, config *driver.Configuration) []driver.HostCheck {
 	cfg, err := ParseConfig(config)
 	if err = cmp.Or(checkSystem(), err); err != nil {
@@ -71,6 +71,9 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	}
 	if h.cfg.Multipath {
 		checks = append(checks, h.checkMultipath(ctx))
+	}
+	if h.cfg.injects() {
+		checks = append(checks, h.checkGuestfish())
 	}
 	return checks, usable && known.kvm.Blocks == ""
 }

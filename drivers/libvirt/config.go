@@ -75,6 +75,7 @@ type Config struct {
 	Multipath bool `json:"volume_use_multipath"`
 
 	StorageConfig
+	InjectConfig
 	MigrationConfig
 
 	// dataDir is the driver's data directory, as the agent gave it.
@@ -218,7 +219,7 @@ func (c *Config) check() error {
 	if c.ConsoleLogKiB < 64 {
 		return invalid("console_log_kib %d is too small; 64 or more", c.ConsoleLogKiB)
 	}
-	return cmp.Or(c.StorageConfig.check(), c.MigrationConfig.check(), c.checkPaths())
+	return cmp.Or(c.StorageConfig.check(), c.InjectConfig.check(), c.MigrationConfig.check(), c.checkPaths())
 }
 
 func (c *Config) checkPaths() error {

@@ -121,11 +121,12 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		return &driver.Capabilities{Name: Name, Version: Version, ImageFormats: []string{"raw"},
 			Methods: slices.Clone(containerMethods), InterfaceKinds: []driver.InterfaceKind{driver.InterfaceTap}}, nil
 	}
+	h, err := d.configured()
 	return &driver.Capabilities{
 		Name:         Name,
 		Version:      Version,
 		ImageFormats: []string{"qcow2", "raw"},
-		Methods:      append(slices.Clone(optional), driver.MethodResetLinks),
+		Methods:      append(slices.Clone(optional), driver.MethodResetLinks, driver.MethodProbeGuestAgent),
 		InterfaceKinds: []driver.InterfaceKind{
 			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice,
 		},
@@ -134,6 +135,8 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 			driver.VolumeNFS,
 		},
 		Traits: []string{"COMPUTE_RESCUE_BFV", "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_MULTI_ATTACH"},
+
+		WantsInterfacesFile: err == nil && h.cfg.injects(),
 	}, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,8 @@ const (
 	// agentTimeout limits the wait for an answer of a guest agent. libvirt's default is no limit, and
 	// the guest's owner controls the agent.
 	agentTimeout = 20 * time.Second
+	// probeSeconds limits the wait for the answer to ProbeGuestAgent.
+	probeSeconds = 3
 	// injectEvery is how often the driver looks for the agents of new guests.
 	injectEvery = time.Second
 	// injectWithin is how long after its first start a guest can get its credentials. Later they
@@ -61,6 +64,35 @@ func (d *Driver) SetAdminPassword(ctx context.Context, req *driver.PasswordReque
 		return fileError(describe("remove the first password of", g.id), err)
 	})
 }
+
+// ProbeGuestAgent implements driver.GuestAgentProber.
+func (d *Driver) ProbeGuestAgent(ctx context.Context, instanceID string) (*driver.GuestAgent, error) {
+	h, err := d.configured()
+	if err != nil {
+		return nil, err
+	}
+	g, err := h.mustFind(ctx, instanceID)
+	if err != nil {
+		return nil, err
+	}
+	if !g.hasAgent {
+		return &driver.GuestAgent{}, nil
+	}
+	limited, cancel := context.WithTimeout(ctx, (probeSeconds+1)*time.Second) // other calls may be ahead
+	defer cancel()
+	answer, err := call(limited, h.agents, describe("ask the guest agent of", g.id),
+		func(s *session) (golibvirt.OptString, error) {
+			return s.QEMUDomainAgentCommand(g.domain, `{"execute": "guest-info"}`, probeSeconds, 0)
+		})
+	var info struct{ Return struct{ Version string } }
+	if err != nil || len(answer) == 0 || json.Unmarshal([]byte(answer[0]), &info) != nil {
+		return &driver.GuestAgent{}, ctx.Err()
+	}
+	return &driver.GuestAgent{Answers: true, Version: agentVersion.FindString(info.Return.Version)}, nil
+}
+
+// agentVersion finds a harmless version in text that the guest's owner controls.
+var agentVersion = regexp.MustCompile(`^[\w.+~-]{1,64}`)
 
 // adminOf returns the administrator's account in an image, by Nova's properties. "" is root.
 func adminOf(properties map[string]string) string {
@@ -170,13 +202,16 @@ func credentialsOf(spec *driver.InstanceSpec) (c credentials) {
 	if spec.AdminPassword == "" || !slices.Contains([]string{"1", "t", "true", "on", "y", "yes"}, wanted) {
 		return c
 	}
-	c.Password = spec.AdminPassword
+	return credentials{Password: spec.AdminPassword, Keys: sshKeys(spec)}
+}
+
+func sshKeys(spec *driver.InstanceSpec) (keys []string) {
 	for _, key := range spec.PublicKeys {
 		if key = strings.TrimSpace(key); !strings.Contains(key, "\n") { // certificates have several lines
-			c.Keys = append(c.Keys, key)
+			keys = append(keys, key)
 		}
 	}
-	return c
+	return keys
 }
 
 // credentialFiles has the credentials of each guest that waits for some, so that they outlive the

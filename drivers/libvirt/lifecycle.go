@@ -73,6 +73,9 @@ func (h *host) build(ctx context.Context, def definition, size int64) (*guest, e
 	if err := h.makeDisks(ctx, def.spec, size); err != nil {
 		return nil, err
 	}
+	if err := h.injectDisk(ctx, def.spec); err != nil {
+		return nil, err
+	}
 	if err := h.credentials.store(id, credentialsOf(def.spec)); err != nil {
 		return nil, fileError(describe("store the credentials of", id), err)
 	}

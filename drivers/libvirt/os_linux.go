@@ -137,3 +137,12 @@ func usedBytes(path string) int64 {
 	_ = syscall.Stat(path, &stat)
 	return stat.Blocks * 512
 }
+
+// kvmGroup returns the group that may use KVM, or nil if there is none but root's.
+func kvmGroup() *uint32 {
+	var device unix.Stat_t
+	if unix.Stat("/dev/kvm", &device) != nil || device.Gid == 0 {
+		return nil
+	}
+	return &device.Gid
+}

@@ -25,3 +25,5 @@ func collapseHead(*os.File, int64) error { return errors.ErrUnsupported }
 func blockedDir(fileOwner, string) (string, error) { return "", nil }
 
 func usedBytes(string) int64 { return 0 }
+
+func kvmGroup() *uint32 { return nil }

@@ -43,6 +43,7 @@ func (s *Server) guestGet(ctx context.Context, req *instances.GuestRequest) (*gu
 	g := guestdata.Of(ins, guestdata.Interfaces(r, ins.ID))
 	g.AddVolumes(r)
 	g.AddCRL(r, ins.ProjectID)
+	g.AddAgentBuild(r, ins)
 	g.AddEC2(r, ins, s.cfg.AWSRegion)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil

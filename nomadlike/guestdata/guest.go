@@ -58,6 +58,8 @@ type Guest struct {
 	VendorData json.RawMessage
 	// DynamicVendorData has one JSON value for each of the operator's vendor data services.
 	DynamicVendorData map[string]json.RawMessage
+	// AgentBuild says where the guest gets its agent; empty if no build fits.
+	AgentBuild json.RawMessage `codec:",omitempty"`
 }
 
 // Key is the keypair that the guest's user chose.

@@ -128,6 +128,9 @@ func orEmpty(v json.RawMessage) json.RawMessage {
 
 func (g *Guest) vendorData2() map[string]json.RawMessage {
 	all := map[string]json.RawMessage{}
+	if len(g.AgentBuild) > 0 {
+		all[agentBuildKey] = g.AgentBuild
+	}
 	for name, v := range g.DynamicVendorData {
 		all[name] = orEmpty(v)
 	}

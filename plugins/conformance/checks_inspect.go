@@ -49,4 +49,11 @@ func checkDiagnostics(s *session) {
 	require.NoError(s, s.d.Stop(s.call(), stopReq(again(spec), 0)))
 	_, err = s.d.Diagnostics(s.call(), again(spec))
 	require.ErrorIs(s, err, driver.ErrConflict, "Diagnostics of a stopped guest")
+	if s.has(driver.MethodProbeGuestAgent) {
+		agent, err := s.d.ProbeGuestAgent(s.call(), spec.InstanceID)
+		require.NoError(s, err)
+		require.Zero(s, *agent, "the agent of a stopped guest")
+		_, err = s.d.ProbeGuestAgent(s.call(), id())
+		require.ErrorIs(s, err, driver.ErrNotFound, "the agent of a missing guest")
+	}
 }

@@ -51,6 +51,9 @@ func (c *Capabilities) checkMethods(d Driver) error {
 	if _, ok := d.(LinkResetter); ok {
 		known = append(known, MethodResetLinks)
 	}
+	if _, ok := d.(GuestAgentProber); ok {
+		known = append(known, MethodProbeGuestAgent)
+	}
 	for i, m := range c.Methods {
 		if !slices.Contains(known, m) {
 			return wrong("capabilities", fmt.Sprintf("Methods[%d]", i), m,

@@ -16,6 +16,7 @@ var (
 	_ Driver           = (*Client)(nil)
 	_ InterfaceUpdater = (*Client)(nil)
 	_ LinkResetter     = (*Client)(nil)
+	_ GuestAgentProber = (*Client)(nil)
 
 	empty = &driverpb.Empty{}
 )

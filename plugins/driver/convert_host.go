@@ -44,6 +44,7 @@ func capabilitiesToProto(in *Capabilities) *driverpb.CapabilitiesResponse {
 		VolumeKinds:    namesTo[string](in.VolumeKinds),
 
 		MigrationNeedsImage: in.MigrationNeedsImage,
+		WantsInterfacesFile: in.WantsInterfacesFile,
 	}
 }
 
@@ -62,6 +63,7 @@ func capabilitiesFromProto(in *driverpb.CapabilitiesResponse) *Capabilities {
 		VolumeKinds:    namesTo[VolumeKind](in.VolumeKinds),
 
 		MigrationNeedsImage: in.MigrationNeedsImage,
+		WantsInterfacesFile: in.WantsInterfacesFile,
 	}
 }
 

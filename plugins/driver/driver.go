@@ -330,6 +330,9 @@ type InstanceSpec struct {
 	// Rebuild that makes a disk of an image, and with no other call. They are the user's secrets:
 	// log no contents. A driver that has no way into the disk leaves them out.
 	Files []File
+	// InterfacesFile is the content of Debian's /etc/network/interfaces for a guest on a subnet without DHCP.
+	// It comes with the same calls as Files, if the driver has Capabilities.WantsInterfacesFile.
+	InterfacesFile []byte
 	// AdminPassword is for the administrator of a system that Create, Rebuild or Rescue makes of an
 	// image; "" for none. Never log it. It is on the config drive already. A driver may also set it,
 	// and PublicKeys, through an agent in the guest, but Create must not wait for that agent.
@@ -442,6 +445,8 @@ type Capabilities struct {
 	// base of a root disk. The image is nil all the same if it was deleted, or has other data than the
 	// disk was made of.
 	MigrationNeedsImage bool
+	// WantsInterfacesFile asks for InstanceSpec.InterfacesFile.
+	WantsInterfacesFile bool
 }
 
 // Fingerprint is the host as the driver sees it at one moment.

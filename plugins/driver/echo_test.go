@@ -295,6 +295,10 @@ func (e *echo) ConsoleEndpoint(_ context.Context, req *ConsoleEndpointRequest) (
 	return filled[*ConsoleEndpoint](), nil
 }
 
+func (e *echo) ProbeGuestAgent(context.Context, string) (*GuestAgent, error) {
+	return filled[*GuestAgent](), nil
+}
+
 func (e *echo) Diagnostics(_ context.Context, ref *InstanceRef) (*Diagnostics, error) {
 	e.note("Diagnostics", ref)
 	return filled[*Diagnostics](), nil

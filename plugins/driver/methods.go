@@ -11,6 +11,9 @@ const MethodUpdateInterface = "UpdateInterface"
 // MethodResetLinks is the name that a LinkResetter adds to Capabilities.Methods.
 const MethodResetLinks = "ResetLinks"
 
+// MethodProbeGuestAgent is the name that a GuestAgentProber adds to Capabilities.Methods.
+const MethodProbeGuestAgent = "ProbeGuestAgent"
+
 // OptionalMethods returns the names of the Driver methods that a driver may lack, sorted: those of
 // Unsupported. Beside them, only the methods of optional interfaces belong in Capabilities.Methods.
 func OptionalMethods() []string {

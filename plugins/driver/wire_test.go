@@ -121,6 +121,15 @@ func filteredPort() *SwitchPortInterface {
 	return &SwitchPortInterface{Switch: "external", Down: true, Filter: filter}
 }
 
+func TestProbeGuestAgent(t *testing.T) {
+	t.Parallel()
+	got, err := connect(t, &echo{}).ProbeGuestAgent(t.Context(), "i")
+	require.NoError(t, err)
+	require.Equal(t, filled[*GuestAgent](), got)
+	_, err = connect(t, struct{ Driver }{&echo{}}).ProbeGuestAgent(t.Context(), "i")
+	require.ErrorIs(t, err, ErrNotSupported)
+}
+
 func TestResetLinks(t *testing.T) {
 	t.Parallel()
 	reset := func(d Driver) error {

@@ -1,6 +1,7 @@
 package compute_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -119,4 +120,27 @@ func TestLegacyDefaultRules(t *testing.T) {
 	require.Contains(t, c.call(`bob GET /os-security-groups 200`), "192.0.2.0/24")
 	c.call(`admin DELETE ` + path + `/<rule> 204`)
 	c.call(`admin GET ` + path + `/<rule> 404`)
+}
+
+func TestLegacyAgentBuilds(t *testing.T) {
+	t.Parallel()
+	c := newNovaNetworkCloud(t)
+	const download = `"version": "8.0", "url": "http://example.com/agent", "md5hash": "add6"`
+	const build = `"hypervisor": "kvm", "os": "linux", "architecture": "x86_64", ` + download
+	const create = `POST /os-agents %d {"agent": {` + build + `}}`
+	c.call("alice " + fmt.Sprintf(create, 403))
+	require.JSONEq(t, `{"agent": {"agent_id": 1, `+build+`}}`, c.call("admin "+fmt.Sprintf(create, 200)))
+	c.call("admin " + fmt.Sprintf(create, 409))
+	require.JSONEq(t, `{"agents": [{"agent_id": 1, `+build+`}]}`, c.call(`admin GET /os-agents?hypervisor=kvm 200`))
+	require.JSONEq(t, `{"agents": []}`, c.call(`admin GET /os-agents?hypervisor=xen 200`))
+
+	const change = `"version": "9", "url": "http://example.com/9", "md5hash": "ab"`
+	require.JSONEq(t, `{"agent": {"agent_id": "1", `+change+`}}`,
+		c.call(`admin PUT /os-agents/1 200 {"para": {`+change+`}}`))
+	require.Contains(t, c.call(`admin GET /os-agents 200`), "example.com/9")
+	c.call(`admin PUT /os-agents/1 400 {"para": {"version": "9", "url": "no url", "md5hash": "ab"}}`)
+	c.call(`admin DELETE /os-agents/x 400`)
+	c.call(`admin DELETE /os-agents/1 200`)
+	c.call(`admin DELETE /os-agents/1 404`)
+	require.Contains(t, c.call("admin "+fmt.Sprintf(create, 200)), `"agent_id":2`)
 }

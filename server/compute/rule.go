@@ -24,6 +24,7 @@ var (
 	ruleRequestedHost   = policy.Define("compute:servers:create:requested_destination", policy.Admin)
 	RuleList            = policy.Define(instanceRules+"index", policy.ReaderOrAdmin)
 	RuleListDetail      = policy.Define(instanceRules+"detail", policy.ReaderOrAdmin)
+	RuleShow            = policy.Define(instanceRules+"show", policy.ReaderOrAdmin)
 	ruleAllProjects     = policy.Define(instanceRules+"index:get_all_tenants", policy.Admin)
 	ruleAllDetail       = policy.Define(instanceRules+"detail:get_all_tenants", policy.Admin)
 	RuleAllFilters      = policy.Define(instanceRules+"allow_all_filters", policy.Admin)

@@ -78,6 +78,7 @@ func (s *service) find(ctx context.Context, r *http.Request) (*guestdata.Guest, 
 	g := guestdata.Of(ins, guestdata.Interfaces(rd, ins.ID))
 	g.AddVolumes(rd)
 	g.AddCRL(rd, ins.ProjectID)
+	g.AddAgentBuild(rd, ins)
 	g.AddEC2(rd, ins, s.AWSRegion)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil

@@ -128,7 +128,9 @@ func (c *cloud) addMachines() {
 	c.core.Info.Peers = []nomadlike.Peer{{ID: "server-1", Leader: true}}
 	c.core.Info.LeaderID, c.core.Info.LeaderAddr = "server-1", "192.0.2.9:4747"
 	c.core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("login:"), nil }
-	c.core.Measure = func(*instances.Instance) (*instances.Diagnostics, error) { return &instances.Diagnostics{}, nil }
+	c.core.Measure = func(*instances.Instance) (*instances.Diagnostics, error) {
+		return &instances.Diagnostics{GuestAgent: &instances.GuestAgent{}}, nil
+	}
 	c.core.Endpoint = func(*instances.Instance, string) (*instances.ConsoleEndpoint, error) {
 		return &instances.ConsoleEndpoint{Host: hostName, Port: 5900}, nil
 	}

@@ -18,6 +18,13 @@ type Diagnostics struct {
 	MemoryUsedMiB int64             `codec:"mu"`
 	Disks         []DiskDiagnostics `codec:"d"`
 	NICs          []NICDiagnostics  `codec:"n"`
+	GuestAgent    *GuestAgent       `codec:"ga,omitempty"` // nil if the host cannot ask it
+}
+
+// GuestAgent is the state of the agent in a guest.
+type GuestAgent struct {
+	Answers bool   `codec:"a"`
+	Version string `codec:"v"`
 }
 
 // CPUDiagnostics is one virtual processor's use. Percent is 0 where the driver does not know it.

@@ -255,6 +255,7 @@ type CapabilitiesResponse struct {
 	InterfaceKinds      []string               `protobuf:"bytes,6,rep,name=interface_kinds,json=interfaceKinds,proto3" json:"interface_kinds,omitempty"`
 	VolumeKinds         []string               `protobuf:"bytes,7,rep,name=volume_kinds,json=volumeKinds,proto3" json:"volume_kinds,omitempty"`
 	MigrationNeedsImage bool                   `protobuf:"varint,8,opt,name=migration_needs_image,json=migrationNeedsImage,proto3" json:"migration_needs_image,omitempty"`
+	WantsInterfacesFile bool                   `protobuf:"varint,9,opt,name=wants_interfaces_file,json=wantsInterfacesFile,proto3" json:"wants_interfaces_file,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -341,6 +342,13 @@ func (x *CapabilitiesResponse) GetVolumeKinds() []string {
 func (x *CapabilitiesResponse) GetMigrationNeedsImage() bool {
 	if x != nil {
 		return x.MigrationNeedsImage
+	}
+	return false
+}
+
+func (x *CapabilitiesResponse) GetWantsInterfacesFile() bool {
+	if x != nil {
+		return x.WantsInterfacesFile
 	}
 	return false
 }
@@ -1456,6 +1464,7 @@ type InstanceSpec struct {
 	HostId          string                 `protobuf:"bytes,31,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
 	LostHostId      string                 `protobuf:"bytes,32,opt,name=lost_host_id,json=lostHostId,proto3" json:"lost_host_id,omitempty"`
 	Labels          *InstanceLabels        `protobuf:"bytes,33,opt,name=labels,proto3" json:"labels,omitempty"`
+	InterfacesFile  []byte                 `protobuf:"bytes,34,opt,name=interfaces_file,json=interfacesFile,proto3" json:"interfaces_file,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1721,6 +1730,65 @@ func (x *InstanceSpec) GetLabels() *InstanceLabels {
 	return nil
 }
 
+func (x *InstanceSpec) GetInterfacesFile() []byte {
+	if x != nil {
+		return x.InterfacesFile
+	}
+	return nil
+}
+
+type GuestAgent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       bool                   `protobuf:"varint,1,opt,name=answers,proto3" json:"answers,omitempty"`
+	Version       string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GuestAgent) Reset() {
+	*x = GuestAgent{}
+	mi := &file_proto_driver_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GuestAgent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GuestAgent) ProtoMessage() {}
+
+func (x *GuestAgent) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GuestAgent.ProtoReflect.Descriptor instead.
+func (*GuestAgent) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *GuestAgent) GetAnswers() bool {
+	if x != nil {
+		return x.Answers
+	}
+	return false
+}
+
+func (x *GuestAgent) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 type InstanceLabels struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FlavorId      string                 `protobuf:"bytes,1,opt,name=flavor_id,json=flavorId,proto3" json:"flavor_id,omitempty"`
@@ -1735,7 +1803,7 @@ type InstanceLabels struct {
 
 func (x *InstanceLabels) Reset() {
 	*x = InstanceLabels{}
-	mi := &file_proto_driver_proto_msgTypes[21]
+	mi := &file_proto_driver_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1815,7 @@ func (x *InstanceLabels) String() string {
 func (*InstanceLabels) ProtoMessage() {}
 
 func (x *InstanceLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[21]
+	mi := &file_proto_driver_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1828,7 @@ func (x *InstanceLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceLabels.ProtoReflect.Descriptor instead.
 func (*InstanceLabels) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{21}
+	return file_proto_driver_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *InstanceLabels) GetFlavorId() string {
@@ -1815,7 +1883,7 @@ type FixedIP struct {
 
 func (x *FixedIP) Reset() {
 	*x = FixedIP{}
-	mi := &file_proto_driver_proto_msgTypes[22]
+	mi := &file_proto_driver_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1895,7 @@ func (x *FixedIP) String() string {
 func (*FixedIP) ProtoMessage() {}
 
 func (x *FixedIP) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[22]
+	mi := &file_proto_driver_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1908,7 @@ func (x *FixedIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FixedIP.ProtoReflect.Descriptor instead.
 func (*FixedIP) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{22}
+	return file_proto_driver_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FixedIP) GetInterfaceId() string {
@@ -1867,7 +1935,7 @@ type EphemeralDisk struct {
 
 func (x *EphemeralDisk) Reset() {
 	*x = EphemeralDisk{}
-	mi := &file_proto_driver_proto_msgTypes[23]
+	mi := &file_proto_driver_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1947,7 @@ func (x *EphemeralDisk) String() string {
 func (*EphemeralDisk) ProtoMessage() {}
 
 func (x *EphemeralDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[23]
+	mi := &file_proto_driver_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1960,7 @@ func (x *EphemeralDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EphemeralDisk.ProtoReflect.Descriptor instead.
 func (*EphemeralDisk) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{23}
+	return file_proto_driver_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EphemeralDisk) GetGib() int64 {
@@ -1919,7 +1987,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_proto_driver_proto_msgTypes[24]
+	mi := &file_proto_driver_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +1999,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[24]
+	mi := &file_proto_driver_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2012,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{24}
+	return file_proto_driver_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *File) GetPath() string {
@@ -1976,7 +2044,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_proto_driver_proto_msgTypes[25]
+	mi := &file_proto_driver_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2056,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[25]
+	mi := &file_proto_driver_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2069,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{25}
+	return file_proto_driver_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Image) GetId() string {
@@ -2073,7 +2141,7 @@ type Interface struct {
 
 func (x *Interface) Reset() {
 	*x = Interface{}
-	mi := &file_proto_driver_proto_msgTypes[26]
+	mi := &file_proto_driver_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2153,7 @@ func (x *Interface) String() string {
 func (*Interface) ProtoMessage() {}
 
 func (x *Interface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[26]
+	mi := &file_proto_driver_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2166,7 @@ func (x *Interface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interface.ProtoReflect.Descriptor instead.
 func (*Interface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{26}
+	return file_proto_driver_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Interface) GetId() string {
@@ -2225,7 +2293,7 @@ type TapInterface struct {
 
 func (x *TapInterface) Reset() {
 	*x = TapInterface{}
-	mi := &file_proto_driver_proto_msgTypes[27]
+	mi := &file_proto_driver_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2305,7 @@ func (x *TapInterface) String() string {
 func (*TapInterface) ProtoMessage() {}
 
 func (x *TapInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[27]
+	mi := &file_proto_driver_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2318,7 @@ func (x *TapInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TapInterface.ProtoReflect.Descriptor instead.
 func (*TapInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{27}
+	return file_proto_driver_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TapInterface) GetDevice() string {
@@ -2278,7 +2346,7 @@ type VhostUserInterface struct {
 
 func (x *VhostUserInterface) Reset() {
 	*x = VhostUserInterface{}
-	mi := &file_proto_driver_proto_msgTypes[28]
+	mi := &file_proto_driver_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2358,7 @@ func (x *VhostUserInterface) String() string {
 func (*VhostUserInterface) ProtoMessage() {}
 
 func (x *VhostUserInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[28]
+	mi := &file_proto_driver_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2371,7 @@ func (x *VhostUserInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VhostUserInterface.ProtoReflect.Descriptor instead.
 func (*VhostUserInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{28}
+	return file_proto_driver_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *VhostUserInterface) GetSocket() string {
@@ -2337,7 +2405,7 @@ type HostDeviceInterface struct {
 
 func (x *HostDeviceInterface) Reset() {
 	*x = HostDeviceInterface{}
-	mi := &file_proto_driver_proto_msgTypes[29]
+	mi := &file_proto_driver_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2417,7 @@ func (x *HostDeviceInterface) String() string {
 func (*HostDeviceInterface) ProtoMessage() {}
 
 func (x *HostDeviceInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[29]
+	mi := &file_proto_driver_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2430,7 @@ func (x *HostDeviceInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDeviceInterface.ProtoReflect.Descriptor instead.
 func (*HostDeviceInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{29}
+	return file_proto_driver_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HostDeviceInterface) GetAddress() string {
@@ -2389,7 +2457,7 @@ type MacvtapInterface struct {
 
 func (x *MacvtapInterface) Reset() {
 	*x = MacvtapInterface{}
-	mi := &file_proto_driver_proto_msgTypes[30]
+	mi := &file_proto_driver_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2469,7 @@ func (x *MacvtapInterface) String() string {
 func (*MacvtapInterface) ProtoMessage() {}
 
 func (x *MacvtapInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[30]
+	mi := &file_proto_driver_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2482,7 @@ func (x *MacvtapInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MacvtapInterface.ProtoReflect.Descriptor instead.
 func (*MacvtapInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{30}
+	return file_proto_driver_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MacvtapInterface) GetDevice() string {
@@ -2443,7 +2511,7 @@ type SwitchPortInterface struct {
 
 func (x *SwitchPortInterface) Reset() {
 	*x = SwitchPortInterface{}
-	mi := &file_proto_driver_proto_msgTypes[31]
+	mi := &file_proto_driver_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2523,7 @@ func (x *SwitchPortInterface) String() string {
 func (*SwitchPortInterface) ProtoMessage() {}
 
 func (x *SwitchPortInterface) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[31]
+	mi := &file_proto_driver_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2536,7 @@ func (x *SwitchPortInterface) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchPortInterface.ProtoReflect.Descriptor instead.
 func (*SwitchPortInterface) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{31}
+	return file_proto_driver_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SwitchPortInterface) GetSwitch() string {
@@ -2510,7 +2578,7 @@ type PortFilter struct {
 
 func (x *PortFilter) Reset() {
 	*x = PortFilter{}
-	mi := &file_proto_driver_proto_msgTypes[32]
+	mi := &file_proto_driver_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2590,7 @@ func (x *PortFilter) String() string {
 func (*PortFilter) ProtoMessage() {}
 
 func (x *PortFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[32]
+	mi := &file_proto_driver_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2603,7 @@ func (x *PortFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortFilter.ProtoReflect.Descriptor instead.
 func (*PortFilter) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{32}
+	return file_proto_driver_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PortFilter) GetAddresses() []string {
@@ -2575,7 +2643,7 @@ type FilterRule struct {
 
 func (x *FilterRule) Reset() {
 	*x = FilterRule{}
-	mi := &file_proto_driver_proto_msgTypes[33]
+	mi := &file_proto_driver_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2655,7 @@ func (x *FilterRule) String() string {
 func (*FilterRule) ProtoMessage() {}
 
 func (x *FilterRule) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[33]
+	mi := &file_proto_driver_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2668,7 @@ func (x *FilterRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterRule.ProtoReflect.Descriptor instead.
 func (*FilterRule) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{33}
+	return file_proto_driver_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FilterRule) GetIngress() bool {
@@ -2688,7 +2756,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_proto_driver_proto_msgTypes[34]
+	mi := &file_proto_driver_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2768,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[34]
+	mi := &file_proto_driver_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2781,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{34}
+	return file_proto_driver_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Volume) GetId() string {
@@ -2923,7 +2991,7 @@ type VolumeLimits struct {
 
 func (x *VolumeLimits) Reset() {
 	*x = VolumeLimits{}
-	mi := &file_proto_driver_proto_msgTypes[35]
+	mi := &file_proto_driver_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +3003,7 @@ func (x *VolumeLimits) String() string {
 func (*VolumeLimits) ProtoMessage() {}
 
 func (x *VolumeLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[35]
+	mi := &file_proto_driver_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +3016,7 @@ func (x *VolumeLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeLimits.ProtoReflect.Descriptor instead.
 func (*VolumeLimits) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{35}
+	return file_proto_driver_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VolumeLimits) GetTotalBytes() int64 {
@@ -3003,7 +3071,7 @@ type VolumeEncryption struct {
 
 func (x *VolumeEncryption) Reset() {
 	*x = VolumeEncryption{}
-	mi := &file_proto_driver_proto_msgTypes[36]
+	mi := &file_proto_driver_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3015,7 +3083,7 @@ func (x *VolumeEncryption) String() string {
 func (*VolumeEncryption) ProtoMessage() {}
 
 func (x *VolumeEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[36]
+	mi := &file_proto_driver_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3028,7 +3096,7 @@ func (x *VolumeEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEncryption.ProtoReflect.Descriptor instead.
 func (*VolumeEncryption) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{36}
+	return file_proto_driver_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *VolumeEncryption) GetFormat() string {
@@ -3055,7 +3123,7 @@ type FileVolume struct {
 
 func (x *FileVolume) Reset() {
 	*x = FileVolume{}
-	mi := &file_proto_driver_proto_msgTypes[37]
+	mi := &file_proto_driver_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3135,7 @@ func (x *FileVolume) String() string {
 func (*FileVolume) ProtoMessage() {}
 
 func (x *FileVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[37]
+	mi := &file_proto_driver_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3148,7 @@ func (x *FileVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileVolume.ProtoReflect.Descriptor instead.
 func (*FileVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{37}
+	return file_proto_driver_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FileVolume) GetPath() string {
@@ -3106,7 +3174,7 @@ type BlockVolume struct {
 
 func (x *BlockVolume) Reset() {
 	*x = BlockVolume{}
-	mi := &file_proto_driver_proto_msgTypes[38]
+	mi := &file_proto_driver_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3186,7 @@ func (x *BlockVolume) String() string {
 func (*BlockVolume) ProtoMessage() {}
 
 func (x *BlockVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[38]
+	mi := &file_proto_driver_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3199,7 @@ func (x *BlockVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockVolume.ProtoReflect.Descriptor instead.
 func (*BlockVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{38}
+	return file_proto_driver_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlockVolume) GetPath() string {
@@ -3152,7 +3220,7 @@ type NBDVolume struct {
 
 func (x *NBDVolume) Reset() {
 	*x = NBDVolume{}
-	mi := &file_proto_driver_proto_msgTypes[39]
+	mi := &file_proto_driver_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3164,7 +3232,7 @@ func (x *NBDVolume) String() string {
 func (*NBDVolume) ProtoMessage() {}
 
 func (x *NBDVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[39]
+	mi := &file_proto_driver_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3177,7 +3245,7 @@ func (x *NBDVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NBDVolume.ProtoReflect.Descriptor instead.
 func (*NBDVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{39}
+	return file_proto_driver_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NBDVolume) GetSocket() string {
@@ -3214,7 +3282,7 @@ type RBDVolume struct {
 
 func (x *RBDVolume) Reset() {
 	*x = RBDVolume{}
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3226,7 +3294,7 @@ func (x *RBDVolume) String() string {
 func (*RBDVolume) ProtoMessage() {}
 
 func (x *RBDVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[40]
+	mi := &file_proto_driver_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3239,7 +3307,7 @@ func (x *RBDVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RBDVolume.ProtoReflect.Descriptor instead.
 func (*RBDVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{40}
+	return file_proto_driver_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RBDVolume) GetMonitors() []string {
@@ -3292,7 +3360,7 @@ type ISCSIVolume struct {
 
 func (x *ISCSIVolume) Reset() {
 	*x = ISCSIVolume{}
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3372,7 @@ func (x *ISCSIVolume) String() string {
 func (*ISCSIVolume) ProtoMessage() {}
 
 func (x *ISCSIVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[41]
+	mi := &file_proto_driver_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3385,7 @@ func (x *ISCSIVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ISCSIVolume.ProtoReflect.Descriptor instead.
 func (*ISCSIVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{41}
+	return file_proto_driver_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ISCSIVolume) GetPortals() []string {
@@ -3380,7 +3448,7 @@ type ISCSIPath struct {
 
 func (x *ISCSIPath) Reset() {
 	*x = ISCSIPath{}
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3460,7 @@ func (x *ISCSIPath) String() string {
 func (*ISCSIPath) ProtoMessage() {}
 
 func (x *ISCSIPath) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[42]
+	mi := &file_proto_driver_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3473,7 @@ func (x *ISCSIPath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ISCSIPath.ProtoReflect.Descriptor instead.
 func (*ISCSIPath) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{42}
+	return file_proto_driver_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ISCSIPath) GetPortal() string {
@@ -3440,7 +3508,7 @@ type NFSVolume struct {
 
 func (x *NFSVolume) Reset() {
 	*x = NFSVolume{}
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3452,7 +3520,7 @@ func (x *NFSVolume) String() string {
 func (*NFSVolume) ProtoMessage() {}
 
 func (x *NFSVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[43]
+	mi := &file_proto_driver_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3465,7 +3533,7 @@ func (x *NFSVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NFSVolume.ProtoReflect.Descriptor instead.
 func (*NFSVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{43}
+	return file_proto_driver_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NFSVolume) GetServer() string {
@@ -3502,7 +3570,7 @@ type SMBVolume struct {
 
 func (x *SMBVolume) Reset() {
 	*x = SMBVolume{}
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3582,7 @@ func (x *SMBVolume) String() string {
 func (*SMBVolume) ProtoMessage() {}
 
 func (x *SMBVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3595,7 @@ func (x *SMBVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SMBVolume.ProtoReflect.Descriptor instead.
 func (*SMBVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{44}
+	return file_proto_driver_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SMBVolume) GetShare() string {
@@ -3577,7 +3645,7 @@ type AttachedDevice struct {
 
 func (x *AttachedDevice) Reset() {
 	*x = AttachedDevice{}
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3657,7 @@ func (x *AttachedDevice) String() string {
 func (*AttachedDevice) ProtoMessage() {}
 
 func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3670,7 @@ func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedDevice.ProtoReflect.Descriptor instead.
 func (*AttachedDevice) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{45}
+	return file_proto_driver_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AttachedDevice) GetId() string {
@@ -3653,7 +3721,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3733,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3746,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{46}
+	return file_proto_driver_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *InstanceStatus) GetInstanceId() string {
@@ -3774,7 +3842,7 @@ type InstanceList struct {
 
 func (x *InstanceList) Reset() {
 	*x = InstanceList{}
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +3854,7 @@ func (x *InstanceList) String() string {
 func (*InstanceList) ProtoMessage() {}
 
 func (x *InstanceList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +3867,7 @@ func (x *InstanceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceList.ProtoReflect.Descriptor instead.
 func (*InstanceList) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{47}
+	return file_proto_driver_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *InstanceList) GetInstances() []*InstanceStatus {
@@ -3819,7 +3887,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3831,7 +3899,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3844,7 +3912,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{48}
+	return file_proto_driver_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DestroyRequest) GetRef() *InstanceRef {
@@ -3871,7 +3939,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3883,7 +3951,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3896,7 +3964,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{49}
+	return file_proto_driver_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StopRequest) GetRef() *InstanceRef {
@@ -3924,7 +3992,7 @@ type RebootRequest struct {
 
 func (x *RebootRequest) Reset() {
 	*x = RebootRequest{}
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4004,7 @@ func (x *RebootRequest) String() string {
 func (*RebootRequest) ProtoMessage() {}
 
 func (x *RebootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4017,7 @@ func (x *RebootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootRequest.ProtoReflect.Descriptor instead.
 func (*RebootRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{50}
+	return file_proto_driver_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RebootRequest) GetRef() *InstanceRef {
@@ -3984,7 +4052,7 @@ type PasswordRequest struct {
 
 func (x *PasswordRequest) Reset() {
 	*x = PasswordRequest{}
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4064,7 @@ func (x *PasswordRequest) String() string {
 func (*PasswordRequest) ProtoMessage() {}
 
 func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4077,7 @@ func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasswordRequest.ProtoReflect.Descriptor instead.
 func (*PasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{51}
+	return file_proto_driver_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PasswordRequest) GetRef() *InstanceRef {
@@ -4043,7 +4111,7 @@ type VolumeRequest struct {
 
 func (x *VolumeRequest) Reset() {
 	*x = VolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4123,7 @@ func (x *VolumeRequest) String() string {
 func (*VolumeRequest) ProtoMessage() {}
 
 func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4136,7 @@ func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeRequest.ProtoReflect.Descriptor instead.
 func (*VolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{52}
+	return file_proto_driver_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *VolumeRequest) GetRef() *InstanceRef {
@@ -4096,7 +4164,7 @@ type SwapVolumeRequest struct {
 
 func (x *SwapVolumeRequest) Reset() {
 	*x = SwapVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4176,7 @@ func (x *SwapVolumeRequest) String() string {
 func (*SwapVolumeRequest) ProtoMessage() {}
 
 func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4189,7 @@ func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapVolumeRequest.ProtoReflect.Descriptor instead.
 func (*SwapVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{53}
+	return file_proto_driver_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SwapVolumeRequest) GetRef() *InstanceRef {
@@ -4156,7 +4224,7 @@ type ExtendVolumeRequest struct {
 
 func (x *ExtendVolumeRequest) Reset() {
 	*x = ExtendVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4236,7 @@ func (x *ExtendVolumeRequest) String() string {
 func (*ExtendVolumeRequest) ProtoMessage() {}
 
 func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4249,7 @@ func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendVolumeRequest.ProtoReflect.Descriptor instead.
 func (*ExtendVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{54}
+	return file_proto_driver_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ExtendVolumeRequest) GetRef() *InstanceRef {
@@ -4217,7 +4285,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4297,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4310,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{55}
+	return file_proto_driver_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotRequest) GetRef() *InstanceRef {
@@ -4286,7 +4354,7 @@ type VolumeSnapshotRequest struct {
 
 func (x *VolumeSnapshotRequest) Reset() {
 	*x = VolumeSnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4298,7 +4366,7 @@ func (x *VolumeSnapshotRequest) String() string {
 func (*VolumeSnapshotRequest) ProtoMessage() {}
 
 func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4311,7 +4379,7 @@ func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*VolumeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{56}
+	return file_proto_driver_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *VolumeSnapshotRequest) GetRef() *InstanceRef {
@@ -4362,7 +4430,7 @@ type VolumeConnectorResponse struct {
 
 func (x *VolumeConnectorResponse) Reset() {
 	*x = VolumeConnectorResponse{}
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4374,7 +4442,7 @@ func (x *VolumeConnectorResponse) String() string {
 func (*VolumeConnectorResponse) ProtoMessage() {}
 
 func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4387,7 +4455,7 @@ func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeConnectorResponse.ProtoReflect.Descriptor instead.
 func (*VolumeConnectorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{57}
+	return file_proto_driver_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *VolumeConnectorResponse) GetIp() string {
@@ -4438,7 +4506,7 @@ type ShareRequest struct {
 
 func (x *ShareRequest) Reset() {
 	*x = ShareRequest{}
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4518,7 @@ func (x *ShareRequest) String() string {
 func (*ShareRequest) ProtoMessage() {}
 
 func (x *ShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4531,7 @@ func (x *ShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareRequest.ProtoReflect.Descriptor instead.
 func (*ShareRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{58}
+	return file_proto_driver_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ShareRequest) GetRef() *InstanceRef {
@@ -4511,7 +4579,7 @@ type InterfaceRequest struct {
 
 func (x *InterfaceRequest) Reset() {
 	*x = InterfaceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4591,7 @@ func (x *InterfaceRequest) String() string {
 func (*InterfaceRequest) ProtoMessage() {}
 
 func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4604,7 @@ func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InterfaceRequest.ProtoReflect.Descriptor instead.
 func (*InterfaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{59}
+	return file_proto_driver_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *InterfaceRequest) GetRef() *InstanceRef {
@@ -4567,7 +4635,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4647,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4660,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{60}
+	return file_proto_driver_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MigrateRequest) GetRef() *InstanceRef {
@@ -4648,7 +4716,7 @@ type MigrateCheck struct {
 
 func (x *MigrateCheck) Reset() {
 	*x = MigrateCheck{}
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4660,7 +4728,7 @@ func (x *MigrateCheck) String() string {
 func (*MigrateCheck) ProtoMessage() {}
 
 func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4673,7 +4741,7 @@ func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateCheck.ProtoReflect.Descriptor instead.
 func (*MigrateCheck) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{61}
+	return file_proto_driver_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MigrateCheck) GetOk() bool {
@@ -4711,7 +4779,7 @@ type MigrateProgress struct {
 
 func (x *MigrateProgress) Reset() {
 	*x = MigrateProgress{}
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4791,7 @@ func (x *MigrateProgress) String() string {
 func (*MigrateProgress) ProtoMessage() {}
 
 func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4804,7 @@ func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateProgress.ProtoReflect.Descriptor instead.
 func (*MigrateProgress) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{62}
+	return file_proto_driver_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MigrateProgress) GetDone() bool {
@@ -4792,7 +4860,7 @@ type DiskFile struct {
 
 func (x *DiskFile) Reset() {
 	*x = DiskFile{}
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +4872,7 @@ func (x *DiskFile) String() string {
 func (*DiskFile) ProtoMessage() {}
 
 func (x *DiskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +4885,7 @@ func (x *DiskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFile.ProtoReflect.Descriptor instead.
 func (*DiskFile) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{63}
+	return file_proto_driver_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DiskFile) GetPath() string {
@@ -4850,7 +4918,7 @@ type DiskFiles struct {
 
 func (x *DiskFiles) Reset() {
 	*x = DiskFiles{}
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4862,7 +4930,7 @@ func (x *DiskFiles) String() string {
 func (*DiskFiles) ProtoMessage() {}
 
 func (x *DiskFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4875,7 +4943,7 @@ func (x *DiskFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFiles.ProtoReflect.Descriptor instead.
 func (*DiskFiles) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{64}
+	return file_proto_driver_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DiskFiles) GetFiles() []*DiskFile {
@@ -4895,7 +4963,7 @@ type ConsoleOutputRequest struct {
 
 func (x *ConsoleOutputRequest) Reset() {
 	*x = ConsoleOutputRequest{}
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4907,7 +4975,7 @@ func (x *ConsoleOutputRequest) String() string {
 func (*ConsoleOutputRequest) ProtoMessage() {}
 
 func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4920,7 +4988,7 @@ func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{65}
+	return file_proto_driver_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ConsoleOutputRequest) GetInstanceId() string {
@@ -4946,7 +5014,7 @@ type ConsoleOutputResponse struct {
 
 func (x *ConsoleOutputResponse) Reset() {
 	*x = ConsoleOutputResponse{}
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4958,7 +5026,7 @@ func (x *ConsoleOutputResponse) String() string {
 func (*ConsoleOutputResponse) ProtoMessage() {}
 
 func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4971,7 +5039,7 @@ func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{66}
+	return file_proto_driver_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ConsoleOutputResponse) GetOutput() []byte {
@@ -4991,7 +5059,7 @@ type ConsoleEndpointRequest struct {
 
 func (x *ConsoleEndpointRequest) Reset() {
 	*x = ConsoleEndpointRequest{}
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5003,7 +5071,7 @@ func (x *ConsoleEndpointRequest) String() string {
 func (*ConsoleEndpointRequest) ProtoMessage() {}
 
 func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5016,7 +5084,7 @@ func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{67}
+	return file_proto_driver_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ConsoleEndpointRequest) GetInstanceId() string {
@@ -5047,7 +5115,7 @@ type ConsoleEndpointResponse struct {
 
 func (x *ConsoleEndpointResponse) Reset() {
 	*x = ConsoleEndpointResponse{}
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5059,7 +5127,7 @@ func (x *ConsoleEndpointResponse) String() string {
 func (*ConsoleEndpointResponse) ProtoMessage() {}
 
 func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5072,7 +5140,7 @@ func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{68}
+	return file_proto_driver_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ConsoleEndpointResponse) GetHost() string {
@@ -5132,7 +5200,7 @@ type DiagnosticsResponse struct {
 
 func (x *DiagnosticsResponse) Reset() {
 	*x = DiagnosticsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +5212,7 @@ func (x *DiagnosticsResponse) String() string {
 func (*DiagnosticsResponse) ProtoMessage() {}
 
 func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5157,7 +5225,7 @@ func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsResponse.ProtoReflect.Descriptor instead.
 func (*DiagnosticsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{69}
+	return file_proto_driver_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DiagnosticsResponse) GetState() string {
@@ -5220,7 +5288,7 @@ type CPUTime struct {
 
 func (x *CPUTime) Reset() {
 	*x = CPUTime{}
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5232,7 +5300,7 @@ func (x *CPUTime) String() string {
 func (*CPUTime) ProtoMessage() {}
 
 func (x *CPUTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5245,7 +5313,7 @@ func (x *CPUTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CPUTime.ProtoReflect.Descriptor instead.
 func (*CPUTime) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{70}
+	return file_proto_driver_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CPUTime) GetId() int64 {
@@ -5283,7 +5351,7 @@ type DiskStats struct {
 
 func (x *DiskStats) Reset() {
 	*x = DiskStats{}
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5363,7 @@ func (x *DiskStats) String() string {
 func (*DiskStats) ProtoMessage() {}
 
 func (x *DiskStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5376,7 @@ func (x *DiskStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStats.ProtoReflect.Descriptor instead.
 func (*DiskStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{71}
+	return file_proto_driver_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DiskStats) GetDevice() string {
@@ -5372,7 +5440,7 @@ type NICStats struct {
 
 func (x *NICStats) Reset() {
 	*x = NICStats{}
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5452,7 @@ func (x *NICStats) String() string {
 func (*NICStats) ProtoMessage() {}
 
 func (x *NICStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5465,7 @@ func (x *NICStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NICStats.ProtoReflect.Descriptor instead.
 func (*NICStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{72}
+	return file_proto_driver_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *NICStats) GetMac() string {
@@ -5486,7 +5554,7 @@ type VolumeUsages struct {
 
 func (x *VolumeUsages) Reset() {
 	*x = VolumeUsages{}
-	mi := &file_proto_driver_proto_msgTypes[73]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5566,7 @@ func (x *VolumeUsages) String() string {
 func (*VolumeUsages) ProtoMessage() {}
 
 func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[73]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5579,7 @@ func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsages.ProtoReflect.Descriptor instead.
 func (*VolumeUsages) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{73}
+	return file_proto_driver_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *VolumeUsages) GetVolumes() []*VolumeUsageEntry {
@@ -5535,7 +5603,7 @@ type VolumeUsageEntry struct {
 
 func (x *VolumeUsageEntry) Reset() {
 	*x = VolumeUsageEntry{}
-	mi := &file_proto_driver_proto_msgTypes[74]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5547,7 +5615,7 @@ func (x *VolumeUsageEntry) String() string {
 func (*VolumeUsageEntry) ProtoMessage() {}
 
 func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[74]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5560,7 +5628,7 @@ func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsageEntry.ProtoReflect.Descriptor instead.
 func (*VolumeUsageEntry) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{74}
+	return file_proto_driver_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *VolumeUsageEntry) GetInstanceId() string {
@@ -5614,7 +5682,7 @@ type FilePaths struct {
 
 func (x *FilePaths) Reset() {
 	*x = FilePaths{}
-	mi := &file_proto_driver_proto_msgTypes[75]
+	mi := &file_proto_driver_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5626,7 +5694,7 @@ func (x *FilePaths) String() string {
 func (*FilePaths) ProtoMessage() {}
 
 func (x *FilePaths) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[75]
+	mi := &file_proto_driver_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5639,7 +5707,7 @@ func (x *FilePaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilePaths.ProtoReflect.Descriptor instead.
 func (*FilePaths) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{75}
+	return file_proto_driver_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FilePaths) GetPaths() []string {
@@ -5663,7 +5731,7 @@ type HostStatsResponse struct {
 
 func (x *HostStatsResponse) Reset() {
 	*x = HostStatsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[76]
+	mi := &file_proto_driver_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +5743,7 @@ func (x *HostStatsResponse) String() string {
 func (*HostStatsResponse) ProtoMessage() {}
 
 func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[76]
+	mi := &file_proto_driver_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +5756,7 @@ func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatsResponse.ProtoReflect.Descriptor instead.
 func (*HostStatsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{76}
+	return file_proto_driver_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *HostStatsResponse) GetKernelNanoseconds() int64 {
@@ -5743,7 +5811,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_driver_proto_msgTypes[77]
+	mi := &file_proto_driver_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5755,7 +5823,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[77]
+	mi := &file_proto_driver_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5768,7 +5836,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{77}
+	return file_proto_driver_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseRequest) GetRemaining() int64 {
@@ -5794,7 +5862,7 @@ type HostPowerRequest struct {
 
 func (x *HostPowerRequest) Reset() {
 	*x = HostPowerRequest{}
-	mi := &file_proto_driver_proto_msgTypes[78]
+	mi := &file_proto_driver_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5806,7 +5874,7 @@ func (x *HostPowerRequest) String() string {
 func (*HostPowerRequest) ProtoMessage() {}
 
 func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[78]
+	mi := &file_proto_driver_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5819,7 +5887,7 @@ func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPowerRequest.ProtoReflect.Descriptor instead.
 func (*HostPowerRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{78}
+	return file_proto_driver_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *HostPowerRequest) GetAction() string {
@@ -5838,7 +5906,7 @@ type HostMaintenanceRequest struct {
 
 func (x *HostMaintenanceRequest) Reset() {
 	*x = HostMaintenanceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[79]
+	mi := &file_proto_driver_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5850,7 +5918,7 @@ func (x *HostMaintenanceRequest) String() string {
 func (*HostMaintenanceRequest) ProtoMessage() {}
 
 func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[79]
+	mi := &file_proto_driver_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5863,7 +5931,7 @@ func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostMaintenanceRequest.ProtoReflect.Descriptor instead.
 func (*HostMaintenanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{79}
+	return file_proto_driver_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *HostMaintenanceRequest) GetOn() bool {
@@ -5892,7 +5960,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x06config\x18\x01 \x01(\fR\x06config\x12\x19\n" +
 	"\bdata_dir\x18\x02 \x01(\tR\adataDir\x12\x1d\n" +
 	"\n" +
-	"images_dir\x18\x03 \x01(\tR\timagesDir\"\x9b\x02\n" +
+	"images_dir\x18\x03 \x01(\tR\timagesDir\"\xcf\x02\n" +
 	"\x14CapabilitiesResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12#\n" +
@@ -5901,7 +5969,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x06traits\x18\x05 \x03(\tR\x06traits\x12'\n" +
 	"\x0finterface_kinds\x18\x06 \x03(\tR\x0einterfaceKinds\x12!\n" +
 	"\fvolume_kinds\x18\a \x03(\tR\vvolumeKinds\x122\n" +
-	"\x15migration_needs_image\x18\b \x01(\bR\x13migrationNeedsImage\"\xfc\x04\n" +
+	"\x15migration_needs_image\x18\b \x01(\bR\x13migrationNeedsImage\x122\n" +
+	"\x15wants_interfaces_file\x18\t \x01(\bR\x13wantsInterfacesFile\"\xfc\x04\n" +
 	"\x13FingerprintResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12-\n" +
 	"\x12health_description\x18\x02 \x01(\tR\x11healthDescription\x12'\n" +
@@ -5999,7 +6068,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\foperation_id\x18\x02 \x01(\tR\voperationId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\xdd\f\n" +
+	"generation\"\x86\r\n" +
 	"\fInstanceSpec\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -6041,7 +6110,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\ahost_id\x18\x1f \x01(\tR\x06hostId\x12 \n" +
 	"\flost_host_id\x18  \x01(\tR\n" +
 	"lostHostId\x12:\n" +
-	"\x06labels\x18! \x01(\v2\".kilonova.driver.v1.InstanceLabelsR\x06labels\x1a=\n" +
+	"\x06labels\x18! \x01(\v2\".kilonova.driver.v1.InstanceLabelsR\x06labels\x12'\n" +
+	"\x0finterfaces_file\x18\" \x01(\fR\x0einterfacesFile\x1a=\n" +
 	"\x0fExtraSpecsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -6050,7 +6120,11 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
 	"\x14ImagePropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +
+	"\n" +
+	"GuestAgent\x12\x18\n" +
+	"\aanswers\x18\x01 \x01(\bR\aanswers\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\tR\aversion\"\xe7\x01\n" +
 	"\x0eInstanceLabels\x12\x1b\n" +
 	"\tflavor_id\x18\x01 \x01(\tR\bflavorId\x12\x1f\n" +
 	"\vflavor_name\x18\x02 \x01(\tR\n" +
@@ -6407,7 +6481,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x16HostMaintenanceRequest\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xd5%\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xa8&\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -6452,7 +6526,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x0fDetachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12R\n" +
 	"\x0fUpdateInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
 	"\n" +
-	"ResetLinks\x12\x1e.kilonova.driver.v1.InstanceID\x1a\x19.kilonova.driver.v1.Empty\x12_\n" +
+	"ResetLinks\x12\x1e.kilonova.driver.v1.InstanceID\x1a\x19.kilonova.driver.v1.Empty\x12Q\n" +
+	"\x0fProbeGuestAgent\x12\x1e.kilonova.driver.v1.InstanceID\x1a\x1e.kilonova.driver.v1.GuestAgent\x12_\n" +
 	"\x17CheckMigrateDestination\x12\".kilonova.driver.v1.MigrateRequest\x1a .kilonova.driver.v1.MigrateCheck\x12Z\n" +
 	"\x12CheckMigrateSource\x12\".kilonova.driver.v1.MigrateRequest\x1a .kilonova.driver.v1.MigrateCheck\x12Q\n" +
 	"\x10PrepareMigration\x12\".kilonova.driver.v1.MigrateRequest\x1a\x19.kilonova.driver.v1.Empty\x12X\n" +
@@ -6485,7 +6560,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -6508,76 +6583,77 @@ var file_proto_driver_proto_goTypes = []any{
 	(*InstanceID)(nil),              // 18: kilonova.driver.v1.InstanceID
 	(*InstanceRef)(nil),             // 19: kilonova.driver.v1.InstanceRef
 	(*InstanceSpec)(nil),            // 20: kilonova.driver.v1.InstanceSpec
-	(*InstanceLabels)(nil),          // 21: kilonova.driver.v1.InstanceLabels
-	(*FixedIP)(nil),                 // 22: kilonova.driver.v1.FixedIP
-	(*EphemeralDisk)(nil),           // 23: kilonova.driver.v1.EphemeralDisk
-	(*File)(nil),                    // 24: kilonova.driver.v1.File
-	(*Image)(nil),                   // 25: kilonova.driver.v1.Image
-	(*Interface)(nil),               // 26: kilonova.driver.v1.Interface
-	(*TapInterface)(nil),            // 27: kilonova.driver.v1.TapInterface
-	(*VhostUserInterface)(nil),      // 28: kilonova.driver.v1.VhostUserInterface
-	(*HostDeviceInterface)(nil),     // 29: kilonova.driver.v1.HostDeviceInterface
-	(*MacvtapInterface)(nil),        // 30: kilonova.driver.v1.MacvtapInterface
-	(*SwitchPortInterface)(nil),     // 31: kilonova.driver.v1.SwitchPortInterface
-	(*PortFilter)(nil),              // 32: kilonova.driver.v1.PortFilter
-	(*FilterRule)(nil),              // 33: kilonova.driver.v1.FilterRule
-	(*Volume)(nil),                  // 34: kilonova.driver.v1.Volume
-	(*VolumeLimits)(nil),            // 35: kilonova.driver.v1.VolumeLimits
-	(*VolumeEncryption)(nil),        // 36: kilonova.driver.v1.VolumeEncryption
-	(*FileVolume)(nil),              // 37: kilonova.driver.v1.FileVolume
-	(*BlockVolume)(nil),             // 38: kilonova.driver.v1.BlockVolume
-	(*NBDVolume)(nil),               // 39: kilonova.driver.v1.NBDVolume
-	(*RBDVolume)(nil),               // 40: kilonova.driver.v1.RBDVolume
-	(*ISCSIVolume)(nil),             // 41: kilonova.driver.v1.ISCSIVolume
-	(*ISCSIPath)(nil),               // 42: kilonova.driver.v1.ISCSIPath
-	(*NFSVolume)(nil),               // 43: kilonova.driver.v1.NFSVolume
-	(*SMBVolume)(nil),               // 44: kilonova.driver.v1.SMBVolume
-	(*AttachedDevice)(nil),          // 45: kilonova.driver.v1.AttachedDevice
-	(*InstanceStatus)(nil),          // 46: kilonova.driver.v1.InstanceStatus
-	(*InstanceList)(nil),            // 47: kilonova.driver.v1.InstanceList
-	(*DestroyRequest)(nil),          // 48: kilonova.driver.v1.DestroyRequest
-	(*StopRequest)(nil),             // 49: kilonova.driver.v1.StopRequest
-	(*RebootRequest)(nil),           // 50: kilonova.driver.v1.RebootRequest
-	(*PasswordRequest)(nil),         // 51: kilonova.driver.v1.PasswordRequest
-	(*VolumeRequest)(nil),           // 52: kilonova.driver.v1.VolumeRequest
-	(*SwapVolumeRequest)(nil),       // 53: kilonova.driver.v1.SwapVolumeRequest
-	(*ExtendVolumeRequest)(nil),     // 54: kilonova.driver.v1.ExtendVolumeRequest
-	(*SnapshotRequest)(nil),         // 55: kilonova.driver.v1.SnapshotRequest
-	(*VolumeSnapshotRequest)(nil),   // 56: kilonova.driver.v1.VolumeSnapshotRequest
-	(*VolumeConnectorResponse)(nil), // 57: kilonova.driver.v1.VolumeConnectorResponse
-	(*ShareRequest)(nil),            // 58: kilonova.driver.v1.ShareRequest
-	(*InterfaceRequest)(nil),        // 59: kilonova.driver.v1.InterfaceRequest
-	(*MigrateRequest)(nil),          // 60: kilonova.driver.v1.MigrateRequest
-	(*MigrateCheck)(nil),            // 61: kilonova.driver.v1.MigrateCheck
-	(*MigrateProgress)(nil),         // 62: kilonova.driver.v1.MigrateProgress
-	(*DiskFile)(nil),                // 63: kilonova.driver.v1.DiskFile
-	(*DiskFiles)(nil),               // 64: kilonova.driver.v1.DiskFiles
-	(*ConsoleOutputRequest)(nil),    // 65: kilonova.driver.v1.ConsoleOutputRequest
-	(*ConsoleOutputResponse)(nil),   // 66: kilonova.driver.v1.ConsoleOutputResponse
-	(*ConsoleEndpointRequest)(nil),  // 67: kilonova.driver.v1.ConsoleEndpointRequest
-	(*ConsoleEndpointResponse)(nil), // 68: kilonova.driver.v1.ConsoleEndpointResponse
-	(*DiagnosticsResponse)(nil),     // 69: kilonova.driver.v1.DiagnosticsResponse
-	(*CPUTime)(nil),                 // 70: kilonova.driver.v1.CPUTime
-	(*DiskStats)(nil),               // 71: kilonova.driver.v1.DiskStats
-	(*NICStats)(nil),                // 72: kilonova.driver.v1.NICStats
-	(*VolumeUsages)(nil),            // 73: kilonova.driver.v1.VolumeUsages
-	(*VolumeUsageEntry)(nil),        // 74: kilonova.driver.v1.VolumeUsageEntry
-	(*FilePaths)(nil),               // 75: kilonova.driver.v1.FilePaths
-	(*HostStatsResponse)(nil),       // 76: kilonova.driver.v1.HostStatsResponse
-	(*LeaseRequest)(nil),            // 77: kilonova.driver.v1.LeaseRequest
-	(*HostPowerRequest)(nil),        // 78: kilonova.driver.v1.HostPowerRequest
-	(*HostMaintenanceRequest)(nil),  // 79: kilonova.driver.v1.HostMaintenanceRequest
-	nil,                             // 80: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 81: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 82: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 83: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 84: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 85: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*GuestAgent)(nil),              // 21: kilonova.driver.v1.GuestAgent
+	(*InstanceLabels)(nil),          // 22: kilonova.driver.v1.InstanceLabels
+	(*FixedIP)(nil),                 // 23: kilonova.driver.v1.FixedIP
+	(*EphemeralDisk)(nil),           // 24: kilonova.driver.v1.EphemeralDisk
+	(*File)(nil),                    // 25: kilonova.driver.v1.File
+	(*Image)(nil),                   // 26: kilonova.driver.v1.Image
+	(*Interface)(nil),               // 27: kilonova.driver.v1.Interface
+	(*TapInterface)(nil),            // 28: kilonova.driver.v1.TapInterface
+	(*VhostUserInterface)(nil),      // 29: kilonova.driver.v1.VhostUserInterface
+	(*HostDeviceInterface)(nil),     // 30: kilonova.driver.v1.HostDeviceInterface
+	(*MacvtapInterface)(nil),        // 31: kilonova.driver.v1.MacvtapInterface
+	(*SwitchPortInterface)(nil),     // 32: kilonova.driver.v1.SwitchPortInterface
+	(*PortFilter)(nil),              // 33: kilonova.driver.v1.PortFilter
+	(*FilterRule)(nil),              // 34: kilonova.driver.v1.FilterRule
+	(*Volume)(nil),                  // 35: kilonova.driver.v1.Volume
+	(*VolumeLimits)(nil),            // 36: kilonova.driver.v1.VolumeLimits
+	(*VolumeEncryption)(nil),        // 37: kilonova.driver.v1.VolumeEncryption
+	(*FileVolume)(nil),              // 38: kilonova.driver.v1.FileVolume
+	(*BlockVolume)(nil),             // 39: kilonova.driver.v1.BlockVolume
+	(*NBDVolume)(nil),               // 40: kilonova.driver.v1.NBDVolume
+	(*RBDVolume)(nil),               // 41: kilonova.driver.v1.RBDVolume
+	(*ISCSIVolume)(nil),             // 42: kilonova.driver.v1.ISCSIVolume
+	(*ISCSIPath)(nil),               // 43: kilonova.driver.v1.ISCSIPath
+	(*NFSVolume)(nil),               // 44: kilonova.driver.v1.NFSVolume
+	(*SMBVolume)(nil),               // 45: kilonova.driver.v1.SMBVolume
+	(*AttachedDevice)(nil),          // 46: kilonova.driver.v1.AttachedDevice
+	(*InstanceStatus)(nil),          // 47: kilonova.driver.v1.InstanceStatus
+	(*InstanceList)(nil),            // 48: kilonova.driver.v1.InstanceList
+	(*DestroyRequest)(nil),          // 49: kilonova.driver.v1.DestroyRequest
+	(*StopRequest)(nil),             // 50: kilonova.driver.v1.StopRequest
+	(*RebootRequest)(nil),           // 51: kilonova.driver.v1.RebootRequest
+	(*PasswordRequest)(nil),         // 52: kilonova.driver.v1.PasswordRequest
+	(*VolumeRequest)(nil),           // 53: kilonova.driver.v1.VolumeRequest
+	(*SwapVolumeRequest)(nil),       // 54: kilonova.driver.v1.SwapVolumeRequest
+	(*ExtendVolumeRequest)(nil),     // 55: kilonova.driver.v1.ExtendVolumeRequest
+	(*SnapshotRequest)(nil),         // 56: kilonova.driver.v1.SnapshotRequest
+	(*VolumeSnapshotRequest)(nil),   // 57: kilonova.driver.v1.VolumeSnapshotRequest
+	(*VolumeConnectorResponse)(nil), // 58: kilonova.driver.v1.VolumeConnectorResponse
+	(*ShareRequest)(nil),            // 59: kilonova.driver.v1.ShareRequest
+	(*InterfaceRequest)(nil),        // 60: kilonova.driver.v1.InterfaceRequest
+	(*MigrateRequest)(nil),          // 61: kilonova.driver.v1.MigrateRequest
+	(*MigrateCheck)(nil),            // 62: kilonova.driver.v1.MigrateCheck
+	(*MigrateProgress)(nil),         // 63: kilonova.driver.v1.MigrateProgress
+	(*DiskFile)(nil),                // 64: kilonova.driver.v1.DiskFile
+	(*DiskFiles)(nil),               // 65: kilonova.driver.v1.DiskFiles
+	(*ConsoleOutputRequest)(nil),    // 66: kilonova.driver.v1.ConsoleOutputRequest
+	(*ConsoleOutputResponse)(nil),   // 67: kilonova.driver.v1.ConsoleOutputResponse
+	(*ConsoleEndpointRequest)(nil),  // 68: kilonova.driver.v1.ConsoleEndpointRequest
+	(*ConsoleEndpointResponse)(nil), // 69: kilonova.driver.v1.ConsoleEndpointResponse
+	(*DiagnosticsResponse)(nil),     // 70: kilonova.driver.v1.DiagnosticsResponse
+	(*CPUTime)(nil),                 // 71: kilonova.driver.v1.CPUTime
+	(*DiskStats)(nil),               // 72: kilonova.driver.v1.DiskStats
+	(*NICStats)(nil),                // 73: kilonova.driver.v1.NICStats
+	(*VolumeUsages)(nil),            // 74: kilonova.driver.v1.VolumeUsages
+	(*VolumeUsageEntry)(nil),        // 75: kilonova.driver.v1.VolumeUsageEntry
+	(*FilePaths)(nil),               // 76: kilonova.driver.v1.FilePaths
+	(*HostStatsResponse)(nil),       // 77: kilonova.driver.v1.HostStatsResponse
+	(*LeaseRequest)(nil),            // 78: kilonova.driver.v1.LeaseRequest
+	(*HostPowerRequest)(nil),        // 79: kilonova.driver.v1.HostPowerRequest
+	(*HostMaintenanceRequest)(nil),  // 80: kilonova.driver.v1.HostMaintenanceRequest
+	nil,                             // 81: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 82: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 83: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 84: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 85: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 86: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	80,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	81,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -6588,69 +6664,69 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	81,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	25,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	82,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
-	26,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
-	34,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
-	24,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
+	82,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	26,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
+	83,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	27,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
+	35,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
+	25,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	83,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	25,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
-	25,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
-	23,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
-	21,  // 24: kilonova.driver.v1.InstanceSpec.labels:type_name -> kilonova.driver.v1.InstanceLabels
-	22,  // 25: kilonova.driver.v1.InstanceLabels.fixed_ips:type_name -> kilonova.driver.v1.FixedIP
-	84,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
-	27,  // 27: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
-	28,  // 28: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
-	29,  // 29: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
-	30,  // 30: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
-	31,  // 31: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
-	32,  // 32: kilonova.driver.v1.SwitchPortInterface.filter:type_name -> kilonova.driver.v1.PortFilter
-	33,  // 33: kilonova.driver.v1.PortFilter.rules:type_name -> kilonova.driver.v1.FilterRule
-	35,  // 34: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
-	36,  // 35: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
-	37,  // 36: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
-	38,  // 37: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
-	39,  // 38: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
-	40,  // 39: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
-	41,  // 40: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
-	44,  // 41: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
-	43,  // 42: kilonova.driver.v1.Volume.nfs:type_name -> kilonova.driver.v1.NFSVolume
-	42,  // 43: kilonova.driver.v1.ISCSIVolume.paths:type_name -> kilonova.driver.v1.ISCSIPath
-	45,  // 44: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
-	46,  // 45: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
+	84,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	26,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
+	26,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
+	24,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
+	22,  // 24: kilonova.driver.v1.InstanceSpec.labels:type_name -> kilonova.driver.v1.InstanceLabels
+	23,  // 25: kilonova.driver.v1.InstanceLabels.fixed_ips:type_name -> kilonova.driver.v1.FixedIP
+	85,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	28,  // 27: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
+	29,  // 28: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
+	30,  // 29: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
+	31,  // 30: kilonova.driver.v1.Interface.macvtap:type_name -> kilonova.driver.v1.MacvtapInterface
+	32,  // 31: kilonova.driver.v1.Interface.switch_port:type_name -> kilonova.driver.v1.SwitchPortInterface
+	33,  // 32: kilonova.driver.v1.SwitchPortInterface.filter:type_name -> kilonova.driver.v1.PortFilter
+	34,  // 33: kilonova.driver.v1.PortFilter.rules:type_name -> kilonova.driver.v1.FilterRule
+	36,  // 34: kilonova.driver.v1.Volume.limits:type_name -> kilonova.driver.v1.VolumeLimits
+	37,  // 35: kilonova.driver.v1.Volume.encryption:type_name -> kilonova.driver.v1.VolumeEncryption
+	38,  // 36: kilonova.driver.v1.Volume.file:type_name -> kilonova.driver.v1.FileVolume
+	39,  // 37: kilonova.driver.v1.Volume.block:type_name -> kilonova.driver.v1.BlockVolume
+	40,  // 38: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
+	41,  // 39: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
+	42,  // 40: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
+	45,  // 41: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
+	44,  // 42: kilonova.driver.v1.Volume.nfs:type_name -> kilonova.driver.v1.NFSVolume
+	43,  // 43: kilonova.driver.v1.ISCSIVolume.paths:type_name -> kilonova.driver.v1.ISCSIPath
+	46,  // 44: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
+	47,  // 45: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
 	19,  // 46: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 47: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 48: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 49: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 50: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	34,  // 51: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
+	35,  // 51: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
 	19,  // 52: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	34,  // 53: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
-	34,  // 54: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
+	35,  // 53: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
+	35,  // 54: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
 	19,  // 55: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 56: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 57: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	85,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	86,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 	19,  // 59: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 60: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	26,  // 61: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
+	27,  // 61: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
 	19,  // 62: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	20,  // 63: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	63,  // 64: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
-	70,  // 65: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
-	71,  // 66: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
-	72,  // 67: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
-	74,  // 68: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
+	64,  // 64: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
+	71,  // 65: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
+	72,  // 66: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
+	73,  // 67: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
+	75,  // 68: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
 	0,   // 69: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
 	3,   // 70: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
 	0,   // 71: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
 	0,   // 72: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
 	0,   // 73: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
 	20,  // 74: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	48,  // 75: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	49,  // 75: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
 	0,   // 76: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
 	18,  // 77: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
 	20,  // 78: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
@@ -6662,112 +6738,114 @@ var file_proto_driver_proto_depIdxs = []int32{
 	20,  // 84: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
 	19,  // 85: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
 	19,  // 86: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	49,  // 87: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	50,  // 88: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	50,  // 87: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	51,  // 88: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
 	19,  // 89: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
 	19,  // 90: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
 	19,  // 91: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
 	19,  // 92: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
 	19,  // 93: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	51,  // 94: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	52,  // 94: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
 	19,  // 95: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
 	19,  // 96: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	52,  // 97: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	52,  // 98: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	53,  // 99: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	54,  // 100: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	55,  // 101: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	56,  // 102: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	56,  // 103: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	53,  // 97: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	53,  // 98: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	54,  // 99: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	55,  // 100: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	56,  // 101: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	57,  // 102: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	57,  // 103: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
 	0,   // 104: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	58,  // 105: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	58,  // 106: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	59,  // 107: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	59,  // 108: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	59,  // 109: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	59,  // 105: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	59,  // 106: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	60,  // 107: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	60,  // 108: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	60,  // 109: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
 	18,  // 110: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
-	60,  // 111: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	60,  // 112: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	60,  // 113: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	60,  // 114: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 115: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 116: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	60,  // 117: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	60,  // 118: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	60,  // 119: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	60,  // 120: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	65,  // 121: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	67,  // 122: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 123: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 124: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 125: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 126: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	78,  // 127: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	79,  // 128: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	77,  // 129: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 130: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 131: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 132: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 133: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 134: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	46,  // 135: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 136: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	47,  // 137: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	46,  // 138: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	46,  // 139: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	46,  // 140: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 141: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 142: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 148: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 149: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 150: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 153: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 154: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	45,  // 158: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 159: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 160: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 163: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	57,  // 165: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 166: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 167: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	45,  // 168: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 169: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 170: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 171: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
-	61,  // 172: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	61,  // 173: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 174: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	62,  // 175: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 176: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 177: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 178: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 179: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	64,  // 180: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 181: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	66,  // 182: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	68,  // 183: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	69,  // 184: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	73,  // 185: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	76,  // 186: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	75,  // 187: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 188: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 189: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 190: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	130, // [130:191] is the sub-list for method output_type
-	69,  // [69:130] is the sub-list for method input_type
+	18,  // 111: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
+	61,  // 112: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 113: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 114: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 115: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 116: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 117: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	61,  // 118: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 119: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 120: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 121: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	66,  // 122: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	68,  // 123: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 124: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 125: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 126: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 127: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	79,  // 128: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	80,  // 129: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	78,  // 130: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 131: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 132: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 133: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 134: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 135: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	47,  // 136: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 137: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	48,  // 138: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	47,  // 139: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	47,  // 140: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	47,  // 141: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 142: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 143: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 144: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 145: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 146: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 147: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 148: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 153: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 154: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 155: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 156: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	46,  // 159: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 160: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 163: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	58,  // 166: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 167: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 168: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	46,  // 169: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 170: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 171: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 172: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
+	21,  // 173: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
+	62,  // 174: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	62,  // 175: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 176: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	63,  // 177: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 178: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 179: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 180: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 181: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	65,  // 182: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 183: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	67,  // 184: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	69,  // 185: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	70,  // 186: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	74,  // 187: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	77,  // 188: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	76,  // 189: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 190: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 191: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 192: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	131, // [131:193] is the sub-list for method output_type
+	69,  // [69:131] is the sub-list for method input_type
 	69,  // [69:69] is the sub-list for extension type_name
 	69,  // [69:69] is the sub-list for extension extendee
 	0,   // [0:69] is the sub-list for field type_name
@@ -6778,15 +6856,15 @@ func file_proto_driver_proto_init() {
 	if File_proto_driver_proto != nil {
 		return
 	}
-	file_proto_driver_proto_msgTypes[26].OneofWrappers = []any{
+	file_proto_driver_proto_msgTypes[27].OneofWrappers = []any{
 		(*Interface_Tap)(nil),
 		(*Interface_VhostUser)(nil),
 		(*Interface_HostDevice)(nil),
 		(*Interface_Macvtap)(nil),
 		(*Interface_SwitchPort)(nil),
 	}
-	file_proto_driver_proto_msgTypes[33].OneofWrappers = []any{}
-	file_proto_driver_proto_msgTypes[34].OneofWrappers = []any{
+	file_proto_driver_proto_msgTypes[34].OneofWrappers = []any{}
+	file_proto_driver_proto_msgTypes[35].OneofWrappers = []any{
 		(*Volume_File)(nil),
 		(*Volume_Block)(nil),
 		(*Volume_Nbd)(nil),
@@ -6801,7 +6879,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   86,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -173,6 +173,7 @@ const (
 	Driver_DetachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/DetachInterface"
 	Driver_UpdateInterface_FullMethodName         = "/kilonova.driver.v1.Driver/UpdateInterface"
 	Driver_ResetLinks_FullMethodName              = "/kilonova.driver.v1.Driver/ResetLinks"
+	Driver_ProbeGuestAgent_FullMethodName         = "/kilonova.driver.v1.Driver/ProbeGuestAgent"
 	Driver_CheckMigrateDestination_FullMethodName = "/kilonova.driver.v1.Driver/CheckMigrateDestination"
 	Driver_CheckMigrateSource_FullMethodName      = "/kilonova.driver.v1.Driver/CheckMigrateSource"
 	Driver_PrepareMigration_FullMethodName        = "/kilonova.driver.v1.Driver/PrepareMigration"
@@ -241,6 +242,7 @@ type DriverClient interface {
 	DetachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
 	UpdateInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
 	ResetLinks(ctx context.Context, in *InstanceID, opts ...grpc.CallOption) (*Empty, error)
+	ProbeGuestAgent(ctx context.Context, in *InstanceID, opts ...grpc.CallOption) (*GuestAgent, error)
 	CheckMigrateDestination(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error)
 	CheckMigrateSource(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error)
 	PrepareMigration(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -698,6 +700,16 @@ func (c *driverClient) ResetLinks(ctx context.Context, in *InstanceID, opts ...g
 	return out, nil
 }
 
+func (c *driverClient) ProbeGuestAgent(ctx context.Context, in *InstanceID, opts ...grpc.CallOption) (*GuestAgent, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GuestAgent)
+	err := c.cc.Invoke(ctx, Driver_ProbeGuestAgent_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverClient) CheckMigrateDestination(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (*MigrateCheck, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MigrateCheck)
@@ -944,6 +956,7 @@ type DriverServer interface {
 	DetachInterface(context.Context, *InterfaceRequest) (*Empty, error)
 	UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error)
 	ResetLinks(context.Context, *InstanceID) (*Empty, error)
+	ProbeGuestAgent(context.Context, *InstanceID) (*GuestAgent, error)
 	CheckMigrateDestination(context.Context, *MigrateRequest) (*MigrateCheck, error)
 	CheckMigrateSource(context.Context, *MigrateRequest) (*MigrateCheck, error)
 	PrepareMigration(context.Context, *MigrateRequest) (*Empty, error)
@@ -1095,6 +1108,9 @@ func (UnimplementedDriverServer) UpdateInterface(context.Context, *InterfaceRequ
 }
 func (UnimplementedDriverServer) ResetLinks(context.Context, *InstanceID) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResetLinks not implemented")
+}
+func (UnimplementedDriverServer) ProbeGuestAgent(context.Context, *InstanceID) (*GuestAgent, error) {
+	return nil, status.Error(codes.Unimplemented, "method ProbeGuestAgent not implemented")
 }
 func (UnimplementedDriverServer) CheckMigrateDestination(context.Context, *MigrateRequest) (*MigrateCheck, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckMigrateDestination not implemented")
@@ -1898,6 +1914,24 @@ func _Driver_ResetLinks_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Driver_ProbeGuestAgent_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InstanceID)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).ProbeGuestAgent(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_ProbeGuestAgent_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).ProbeGuestAgent(ctx, req.(*InstanceID))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Driver_CheckMigrateDestination_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MigrateRequest)
 	if err := dec(in); err != nil {
@@ -2395,6 +2429,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResetLinks",
 			Handler:    _Driver_ResetLinks_Handler,
+		},
+		{
+			MethodName: "ProbeGuestAgent",
+			Handler:    _Driver_ProbeGuestAgent_Handler,
 		},
 		{
 			MethodName: "CheckMigrateDestination",

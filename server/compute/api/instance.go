@@ -19,7 +19,6 @@ import (
 const instancePolicy = "os_compute_api:servers:"
 
 func (s *service) instanceRoutes() []httpapi.Route {
-	reader := func(rule string) *policy.Rule { return httpapi.ReaderOrAdmin(instancePolicy + rule) }
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/servers", Rule: compute.RuleList, Query: instanceListQuery,
 			Handler: s.listInstances},
@@ -27,7 +26,7 @@ func (s *service) instanceRoutes() []httpapi.Route {
 			Handler: s.listInstances},
 		{Method: http.MethodPost, Path: "/servers", Rule: compute.RuleCreate, Body: instanceCreateSchema,
 			Status: http.StatusAccepted, Handler: s.createInstances},
-		{Method: http.MethodGet, Path: "/servers/{id}", Rule: reader("show"), Query: request.NoQuery,
+		{Method: http.MethodGet, Path: "/servers/{id}", Rule: compute.RuleShow, Query: request.NoQuery,
 			Handler: s.showInstance},
 		{Method: http.MethodPut, Path: "/servers/{id}", Rule: compute.RuleUpdate, Body: instanceUpdateSchema,
 			Handler: s.updateInstance},

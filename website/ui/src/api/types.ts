@@ -305,6 +305,13 @@ export interface Event {
   entity: unknown;
 }
 
+/** GuestAgent is the state of the agent in an instance's guest. */
+export interface GuestAgent {
+  answers: boolean;
+  /** as the guest says it; "" if it does not */
+  version: string;
+}
+
 /** HostHardware is what a host offers to instances that ask for more than amounts. Sets of
  * processors have the form "0-3,8". */
 export interface HostHardware {

@@ -1,0 +1,42 @@
+package guestdata
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+)
+
+func TestInterfacesFile(t *testing.T) {
+	t.Parallel()
+	nic := func(address string) Interface {
+		p := netip.MustParsePrefix(address)
+		return Interface{MTU: 1450, FixedIPs: []networks.FixedIP{{Address: p.Addr()}}, Subnets: []networks.Subnet{{
+			CIDR: p.Masked(), Gateway: p.Masked().Addr().Next(), NameServers: []netip.Addr{p.Addr().Next()}}}}
+	}
+	g := &Guest{Interfaces: []Interface{nic("10.0.0.5/24")}}
+	require.Nil(t, g.InterfacesFile())
+	g.Interfaces = append(g.Interfaces, WithoutDHCP([]Interface{nic("10.1.0.5/16"), nic("fd00::5/64")})...)
+	require.Equal(t, `auto lo
+iface lo inet loopback
+
+auto eth0
+iface eth0 inet dhcp
+
+auto eth1
+iface eth1 inet static
+    address 10.1.0.5/16
+    gateway 10.1.0.1
+    mtu 1450
+    dns-nameservers 10.1.0.6
+
+auto eth2
+iface eth2 inet6 static
+    address fd00::5/64
+    gateway fd00::1
+    mtu 1450
+    dns-nameservers fd00::6
+`, string(g.InterfacesFile()))
+}

@@ -591,6 +591,8 @@ export interface Instance {
   deleted_at: Time;
   create_index: number;
   modify_index: number;
+  /** DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out. */
+  device_properties?: Record<string, string>;
 }
 
 /** Fault is the reason for an instance's error state. */

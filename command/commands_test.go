@@ -71,7 +71,7 @@ func TestBadArguments(t *testing.T) {
 		{"instance run -meta x a", "want KEY=VALUE"},
 		{"instance console -n -1 a", "invalid -n -1"},
 		{"instance console -attach -f a", "exclude each other"},
-		{"instance console -read-only a", "needs -attach or -url"},
+		{"instance console -read-only a", "needs -attach, -listen or -url"},
 		{"instance console -url -protocol rdp a", "invalid -protocol"},
 		{"console-proxy server-1", "invalid address"},
 		{"instance resize a", "missing -flavor, -confirm or -revert"},

@@ -1,8 +1,8 @@
 // Package confine runs the programs that parse the images of users.
 //
 // On Linux such a program has limited memory, none of the agent's environment, and no way to gain
-// privileges. If the agent is root, the program runs under a user id that has no account and owns no
-// other file. It gets its files as descriptors, so their owners and modes stay as they are.
+// privileges. If the agent is a root that can change its user, the program runs under a user id that has no
+// account. It gets its files as descriptors, so their owners and folders stay as they are.
 package confine
 
 import (
@@ -72,6 +72,24 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return err
 }
 
+// RunOn runs one of QEMU's programs and closes it. Its last arguments are the image from, and the Output to
+// unless that is "".
+func (c *Cmd) RunOn(ctx context.Context, from, to string) (err error) {
+	defer func() { err = errors.Join(err, c.Close()) }()
+	input, err := c.Input(from)
+	if err != nil {
+		return err
+	}
+	c.Args = append(c.Args, Name(Node{"file": input}))
+	if to != "" {
+		if to, err = c.Output(to); err != nil {
+			return err
+		}
+		c.Args = append(c.Args, to)
+	}
+	return c.Run(ctx)
+}
+
 // wait waits for the started program, and calls kill if ctx ends first.
 func (c *Cmd) wait(ctx context.Context, kill func()) error {
 	ended := make(chan error, 1)
@@ -85,10 +103,10 @@ func (c *Cmd) wait(ctx context.Context, kill func()) error {
 	}
 }
 
-// Close releases the program's files, and returns its outputs to the agent's user.
+// Close releases the program's files, and makes its outputs private.
 func (c *Cmd) Close() (err error) {
 	for _, f := range c.outputs {
-		err = errors.Join(err, f.Chown(os.Geteuid(), os.Getegid()), f.Chmod(0o600))
+		err = errors.Join(err, f.Chmod(0o600))
 	}
 	for _, f := range c.ExtraFiles {
 		err = errors.Join(err, f.Close())

@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -17,19 +16,38 @@ import (
 
 func environment() []string { return []string{"LC_ALL=C", "PATH=" + os.Getenv("PATH")} }
 
-// hasAllUsers is false in a user namespace, such as a container, which usually maps only 65536 ids.
-var hasAllUsers = sync.OnceValue(func() bool {
-	ids, err := os.ReadFile("/proc/self/uid_map")
-	return err != nil || strings.Contains(string(ids), "4294967295")
-})
+// canBecome reports whether the agent is a root that can take an id as user and as group. A container usually
+// has only 65536 ids, or a single one, and may lack the capabilities.
+func canBecome(id int) bool {
+	const needed = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID
+	var has [2]unix.CapUserData
+	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &has[0])
+	return os.Geteuid() == 0 && (err != nil || has[0].Effective&needed == needed) &&
+		mapped("/proc/self/uid_map", id) && mapped("/proc/self/gid_map", id)
+}
+
+// mapped reports whether a map of a user namespace has an id. A kernel without namespaces has no maps.
+func mapped(file string, id int) bool {
+	ranges, err := os.ReadFile(file)
+	for line := range strings.Lines(string(ranges)) {
+		var first, outside, count int64
+		if _, err := fmt.Sscan(line, &first, &outside, &count); err == nil && first <= int64(id) &&
+			int64(id) < first+count {
+			return true
+		}
+	}
+	return err != nil
+}
 
 // user returns the program's user id, and whether it differs from the agent's.
 func (c *Cmd) user() (id int, other bool) {
 	const nobody = 65534
-	if id = c.User; !hasAllUsers() {
-		id = nobody
+	for _, id := range []int{c.User, nobody} {
+		if !c.trusted && canBecome(id) {
+			return id, true
+		}
 	}
-	return id, os.Geteuid() == 0 && !c.trusted
+	return os.Geteuid(), false
 }
 
 // pass gives the program a descriptor, and returns its number there.
@@ -61,14 +79,15 @@ func (c *Cmd) Input(path string) (Node, error) {
 	return Node{"driver": "nbd", "server": Node{"type": "fd", "str": c.pass(os.NewFile(uintptr(pair[1]), path))}}, nil
 }
 
-// Output makes an empty file, and returns the name under which the program can write it.
+// Output makes an empty file, and returns the name under which the program can write it. Until Close,
+// only its folder keeps other users out: the file cannot change its owner on NFS that squashes root.
 func (c *Cmd) Output(path string) (string, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return "", err
 	}
 	c.outputs = append(c.outputs, file)
-	return "/proc/self/fd/" + c.pass(file), c.Give(path)
+	return "/proc/self/fd/" + c.pass(file), file.Chmod(0o666)
 }
 
 // Give makes the program's user the owner of a file.

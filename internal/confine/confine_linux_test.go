@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
@@ -66,6 +67,21 @@ func TestCapabilitiesOfTheService(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 }
 
+// TestRestrictedRoot converts an image as a root that cannot give files away, as on NFS, or has no other user.
+func TestRestrictedRoot(t *testing.T) {
+	t.Parallel()
+	needRoot(t)
+	for _, wrapper := range [][]string{{"setpriv", "--bounding-set=-chown"}, {"setpriv", "--bounding-set=-all"},
+		{"unshare", "--map-root-user"}} {
+		testtool.Need(t, wrapper[0])
+		if err := exec.Command(wrapper[0], wrapper[1], "true").Run(); err != nil {
+			t.Skipf("%s: %v", wrapper, err)
+		}
+		out, err := exec.Command(wrapper[0], wrapper[1], os.Args[0], "-test.run=TestExport").CombinedOutput()
+		assert.NoError(t, err, "%s: %s", wrapper, out)
+	}
+}
+
 func TestExport(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "qemu-img")
@@ -73,8 +89,7 @@ func TestExport(t *testing.T) {
 	raw, image, back := filepath.Join(dir, "raw"), filepath.Join(dir, "image"), filepath.Join(dir, "back")
 	data := bytes.Repeat([]byte("kilonova"), 1<<17)
 	require.NoError(t, os.WriteFile(raw, data, 0o600))
-	require.NoError(t, exec.Command("qemu-img", "convert", "-c", "-O", "qcow2", raw, image).Run())
-	require.NoError(t, os.Chmod(image, 0o600))
+	require.NoError(t, Command("qemu-img", "convert", "-c", "-f", "raw", "-O", "qcow2").RunOn(t.Context(), raw, image))
 	read := func(n Node) error { return exec.Command("qemu-img", "convert", Name(n), back).Run() }
 
 	require.NoError(t, Export(t.Context(), image, "qcow2", read))

@@ -106,7 +106,7 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	if err != nil {
 		return err
 	}
-	if err := info.checkSelfContained(); err != nil {
+	if err := info.CheckSelfContained(); err != nil {
 		return structs.Errorf(structs.KindInvalid, "Image %s %s", img.ID, err.Error())
 	}
 	reservation, err := c.reserve(c.measure(ctx, origin, source, info.VirtualSize), "convert image "+img.ID+" to "+
@@ -159,6 +159,9 @@ func (c *Cache) finalize(tmp, path string) error {
 // measure" reports for qcow2, which is close to that of the other formats, because all of them are
 // sparse. If this fails, it returns the size of the virtual disk.
 func (c *Cache) measure(ctx context.Context, path, source string, virtual int64) int64 {
+	if st, err := os.Stat(path); err == nil && source == "raw" { // a confined program sees no holes
+		return onDisk(st)
+	}
 	out, err := c.qemuImg(ctx, path, "", "measure", "--output=json", "-f", source, "-O", "qcow2")
 	var m struct {
 		Required int64 `json:"required"`
@@ -169,64 +172,18 @@ func (c *Cache) measure(ctx context.Context, path, source string, virtual int64)
 	return m.Required
 }
 
-// imageInfo has the fields of "qemu-img info" that are used here.
-type imageInfo struct {
-	File           string `json:"filename"`
-	VirtualSize    int64  `json:"virtual-size"`
-	Backing        string `json:"backing-filename"`
-	FormatSpecific struct {
-		Data struct {
-			DataFile string `json:"data-file"`
-			Extents  []struct {
-				File string `json:"filename"`
-			} `json:"extents"`
-		} `json:"data"`
-	} `json:"format-specific"`
-}
-
-// checkSelfContained refuses an image that would make QEMU open files other than its own.
-func (i *imageInfo) checkSelfContained() error {
-	if i.Backing != "" || i.FormatSpecific.Data.DataFile != "" {
-		return errors.New("refers to another file as its backing or data file, which is not allowed")
-	}
-	for _, e := range i.FormatSpecific.Data.Extents {
-		// The file of a confined program has no path, only a node that is part of the image's name.
-		if node, ok := strings.CutPrefix(e.File, "json:"); e.File != i.File && !(ok && strings.Contains(i.File, node)) {
-			return errors.New("has its data in another file, which is not allowed")
-		}
-	}
-	return nil
-}
-
 // info runs "qemu-img info". The format is always passed, because a guess from the content could be
 // manipulated by the image's owner.
-func (c *Cache) info(ctx context.Context, path, format string) (*imageInfo, error) {
+func (c *Cache) info(ctx context.Context, path, format string) (*qemuimg.Info, error) {
 	out, err := c.qemuImg(ctx, path, "", "info", "--output=json", "-f", qemuNames[format])
 	if err != nil {
 		return nil, err
 	}
-	info := &imageInfo{}
+	info := &qemuimg.Info{}
 	if err := json.Unmarshal(out, info); err != nil {
 		return nil, structs.Errorf(structs.KindInternal, "cannot parse the output of qemu-img info: %w", err)
 	}
 	return info, nil
-}
-
-// runConfined appends the file from to the arguments of a command, then the new file to unless that is "".
-func runConfined(ctx context.Context, cmd *confine.Cmd, from, to string) (err error) {
-	defer func() { err = errors.Join(err, cmd.Close()) }()
-	input, err := cmd.Input(from)
-	if err != nil {
-		return err
-	}
-	cmd.Args = append(cmd.Args, confine.Name(confine.Node{"file": input}))
-	if to != "" {
-		if to, err = cmd.Output(to); err != nil {
-			return err
-		}
-		cmd.Args = append(cmd.Args, to)
-	}
-	return cmd.Run(ctx)
 }
 
 // qemuImg runs a confined qemu-img within ConvertTimeout and returns its output. Kinds of errors:
@@ -240,7 +197,7 @@ func (c *Cache) qemuImg(ctx context.Context, from, to string, args ...string) ([
 	cmd := confine.Command(tool, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := runConfined(limited, cmd, from, to)
+	err := cmd.RunOn(limited, from, to)
 	switch {
 	case err == nil:
 		return stdout.Bytes(), nil

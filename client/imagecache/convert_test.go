@@ -237,6 +237,24 @@ func TestConversionNeedsSpace(t *testing.T) {
 	require.Contains(t, err.Error(), "convert image i to raw")
 }
 
+func TestHolesNeedNoSpaceInConversion(t *testing.T) {
+	t.Parallel()
+	qemuImg(t)
+	s, data := &source{}, append([]byte("data"), make([]byte, 16<<20-4)...)
+	c := newCache(t, s, func(cfg *Config) { cfg.ReserveBytes = -1 })
+	img := image(s.add(data), len(data), "raw")
+	original, err := c.Get(t.Context(), img, []string{"raw"})
+	require.NoError(t, err)
+	defer original.Release()
+	if st, err := os.Stat(original.Path); err != nil || onDisk(st) >= st.Size() {
+		t.Skip("the file system shows no holes")
+	}
+	c.free = func(string) (int64, error) { return 8 << 20, nil }
+	converted, err := c.Get(t.Context(), img, []string{"qcow2"})
+	require.NoError(t, err)
+	converted.Release()
+}
+
 // TestDecompressionBomb checks that the size of a strongly compressed image is known before it is
 // unpacked.
 func TestDecompressionBomb(t *testing.T) {

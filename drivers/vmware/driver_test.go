@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -139,7 +140,7 @@ func TestDisksKeepTheirContent(t *testing.T) {
 	l := newLab(t)
 	run := func(args ...string) {
 		t.Helper()
-		out, err := qemuImg(l.ctx, args...)
+		out, err := exec.Command("qemu-img", args...).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}
 	root, drive := l.file(bytes.Repeat([]byte("root"), 1<<16)), l.file(bytes.Repeat([]byte("data"), 1<<14))
@@ -189,9 +190,9 @@ func TestImagesThatNameOtherFiles(t *testing.T) {
 	dir := t.TempDir()
 	for _, image := range [][]string{{"flat", "-o", "subformat=monolithicFlat"}, {"child", "-b", "flat", "-F", "vmdk"}} {
 		path := filepath.Join(dir, image[0])
-		_, err := qemuImg(t.Context(), slices.Concat([]string{"create", "-f", "vmdk"}, image[1:], []string{path, "1M"})...)
-		require.NoError(t, err)
-		_, err = prepareDisks(t.Context(), dir, path, "")
+		args := slices.Concat([]string{"create", "-f", "vmdk"}, image[1:], []string{path, "1M"})
+		require.NoError(t, exec.Command("qemu-img", args...).Run())
+		_, err := prepareDisks(t.Context(), dir, path, "")
 		require.ErrorIs(t, err, driver.ErrInvalid)
 	}
 }

@@ -24,6 +24,8 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 	"github.com/vmware/govmomi/vmdk"
 
+	"github.com/kilonova-cloud/kilonova/internal/confine"
+	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -67,42 +69,45 @@ func openDisk(path string) (*disk, error) {
 // requireOneFile refuses a user's VMDK that names other files, whose content its conversion would give to
 // the guest.
 func requireOneFile(ctx context.Context, path string) error {
-	out, err := qemuImg(ctx, "info", "--output=json", "-f", diskFormat, path)
+	out, err := qemuImg(ctx, path, "", "info", "--output=json", "-f", diskFormat)
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
+		return driver.Errorf(driver.KindInvalid, "invalid image (want monolithicSparse or streamOptimized): %v", err)
+	}
 	if err != nil {
 		return err
 	}
-	var info struct {
-		Backing  string `json:"backing-filename"`
-		Specific struct {
-			Data struct{ Extents []struct{ Filename string } }
-		} `json:"format-specific"`
-	}
+	var info qemuimg.Info
 	if err := json.Unmarshal(out, &info); err != nil {
 		return fmt.Errorf("invalid output of qemu-img: %w", err)
 	}
-	if extents := info.Specific.Data.Extents; info.Backing != "" || len(extents) != 1 || extents[0].Filename != path {
-		return driver.Errorf(driver.KindInvalid, "the image names other files (want monolithicSparse or streamOptimized)")
+	if err := info.CheckSelfContained(); err != nil {
+		return driver.Errorf(driver.KindInvalid, "the image %v", err)
 	}
 	return nil
 }
 
 func convert(ctx context.Context, from, format, to string) (*disk, error) {
-	if _, err := qemuImg(ctx, "convert", "-f", format, "-O", diskFormat, "-o", "subformat=streamOptimized", from,
-		to); err != nil {
+	if _, err := qemuImg(ctx, from, to, "convert", "-f", format, "-O", diskFormat, "-o",
+		"subformat=streamOptimized"); err != nil {
 		return nil, err
 	}
 	return openDisk(to)
 }
 
-func qemuImg(ctx context.Context, args ...string) ([]byte, error) {
-	out, err := exec.CommandContext(ctx, "qemu-img", args...).Output()
+// qemuImg runs a confined qemu-img on the file from, and on the new file to unless that is "".
+func qemuImg(ctx context.Context, from, to string, args ...string) ([]byte, error) {
+	program, advice := qemuimg.Find()
+	cmd := confine.Command(program, args...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	err := cmd.RunOn(ctx, from, to)
 	if errors.Is(err, exec.ErrNotFound) {
-		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (package qemu-utils)")
+		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (%s)", advice)
 	}
-	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
-		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(failed.Stderr))
+	if err != nil {
+		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
 	}
-	return out, err
+	return stdout.Bytes(), nil
 }
 
 // importVM makes a VM on an ESXi host, and uploads its disks. After an error vCenter deletes the VM.

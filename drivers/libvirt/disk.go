@@ -43,7 +43,7 @@ func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size in
 		return fileError(describe("make the root disk of", spec.InstanceID), h.makeRootFS(ctx, spec, size))
 	}
 	store := h.storageFor(spec)
-	if spec.LostHostID != "" && store.pool != nil && store.kind != kindLUKS {
+	if h.inherits(spec) {
 		if err := store.pool.inherit(ctx, spec.InstanceID, spec.LostHostID); err != nil {
 			return fileError(describe("take over the disks of", spec.InstanceID), err)
 		}
@@ -65,6 +65,11 @@ func (h *host) makeDisks(ctx context.Context, spec *driver.InstanceSpec, size in
 		err = errors.Join(h.makeScratchDisks(ctx, spec), copyBootFiles(f, spec))
 	}
 	return fileError(describe("make the disks of", spec.InstanceID), err)
+}
+
+// inherits reports whether an evacuated instance keeps the disks that it has in Ceph.
+func (h *host) inherits(spec *driver.InstanceSpec) bool {
+	return spec.LostHostID != "" && h.storage.pool != nil && h.kindFor(spec) != kindLUKS
 }
 
 func diskOf(image *driver.Image) *domain.Disk {

@@ -26,7 +26,11 @@ type InjectConfig struct {
 	InjectPassword bool `json:"inject_password"`
 }
 
-const noInjection = -2
+const (
+	noInjection = -2
+	// longestPassword is what the guest's libxcrypt takes. The time of the hash grows with the square of the length.
+	longestPassword = 511
+)
 
 func (c *InjectConfig) injects() bool {
 	return c.InjectPartition != nil && *c.InjectPartition != noInjection
@@ -86,7 +90,7 @@ func (c *InjectConfig) injectionOf(spec *driver.InstanceSpec) *injection {
 // failure ends the build only if the user has asked for files: the rest has other ways into a guest.
 func (h *host) injectDisk(ctx context.Context, spec *driver.InstanceSpec) error {
 	i := h.cfg.injectionOf(spec)
-	if i == nil {
+	if i == nil || h.inherits(spec) {
 		return nil
 	}
 	if check := h.checkGuestfish(); !check.Passed {
@@ -183,6 +187,9 @@ func (i *injection) writeKeys(disk *disktool.GuestFiles) error {
 func (i *injection) writePassword(disk *disktool.GuestFiles) error {
 	if i.password == "" {
 		return nil
+	}
+	if len(i.password) > longestPassword {
+		return invalid("the password is too long (want at most %d bytes)", longestPassword)
 	}
 	const file = "/etc/shadow"
 	lines := strings.Split(disk.Read(file), "\n")

@@ -42,6 +42,24 @@ func TestInjectionNeedsGuestfish(t *testing.T) {
 		Files: []driver.File{{Path: "/a"}}}), "guestfish, which inject_partition needs, is missing")
 }
 
+func TestInjectionLeavesInheritedDisks(t *testing.T) {
+	t.Parallel()
+	cfg, err := ParseConfig(&driver.Configuration{Settings: []byte(`{"inject_partition": -1, "inject_password": true}`)})
+	must(t, err)
+	cfg.InstancesDir = t.TempDir()
+	h := bareHost(cfg, testLogger(t))
+	spec := &driver.InstanceSpec{Image: &driver.Image{}, AdminPassword: "s3cret", LostHostID: "lost"}
+	require.Error(t, h.injectDisk(t.Context(), spec), "a local disk is new, and is missing here")
+	h.storage.pool = &pool{}
+	must(t, h.injectDisk(t.Context(), spec))
+}
+
+func TestInjectionRefusesLongPasswords(t *testing.T) {
+	t.Parallel()
+	i := &injection{password: strings.Repeat("x", longestPassword+1)}
+	require.ErrorContains(t, i.writePassword(nil), "too long")
+}
+
 func TestInjectionWithGuestfs(t *testing.T) {
 	t.Parallel()
 	if !*withGuestfs {

@@ -20,6 +20,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+	"github.com/vmware/govmomi/nfc"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
@@ -195,6 +196,16 @@ func TestImagesThatNameOtherFiles(t *testing.T) {
 		_, err := prepareDisks(t.Context(), dir, path, "")
 		require.ErrorIs(t, err, driver.ErrInvalid)
 	}
+}
+
+func TestRootDiskIsNotGuessed(t *testing.T) {
+	t.Parallel()
+	info := &nfc.LeaseInfo{Items: make([]nfc.FileItem, 2)}
+	for _, key := range []string{"/vm-7/ParaVirtualSCSIController1:0", "/vm-7/VirtualLsiLogicController0:0"} {
+		info.DeviceUrl = append(info.DeviceUrl, types.HttpNfcLeaseDeviceUrl{Key: key, Disk: new(true)})
+	}
+	_, err := diskURL(info, 0)
+	require.ErrorContains(t, err, "2 disks with the unit number 0")
 }
 
 func TestOtherVMsAreLeftAlone(t *testing.T) {

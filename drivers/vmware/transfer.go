@@ -175,12 +175,16 @@ func withLease(ctx context.Context, begin func(context.Context) (*nfc.Lease, err
 
 // diskURL returns the URL of the disk with a unit number. Its key is like /vm-7/VirtualLsiLogicController0:1.
 func diskURL(info *nfc.LeaseInfo, unit int) (*url.URL, error) {
+	var found []*url.URL
 	for i, d := range info.DeviceUrl {
 		if d.Disk != nil && *d.Disk && strings.HasSuffix(cmp.Or(d.Key, d.ImportKey), fmt.Sprint(":", unit)) {
-			return info.Items[i].URL, nil
+			found = append(found, info.Items[i].URL)
 		}
 	}
-	return nil, fmt.Errorf("the lease has no disk with the unit number %d", unit)
+	if len(found) != 1 { // somebody has added a controller, whose disk must not pass for the root disk
+		return nil, fmt.Errorf("the VM has %d disks with the unit number %d (want one)", len(found), unit)
+	}
+	return found[0], nil
 }
 
 // snapshotName is that of the snapshots which exist while a disk is exported.

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/confine"
 	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 )
 
 // qemuNames maps disk formats of the Image API to those of QEMU. Formats without structure are
@@ -174,12 +174,12 @@ func (c *Cache) measure(ctx context.Context, path, source string, virtual int64)
 
 // info runs "qemu-img info". The format is always passed, because a guess from the content could be
 // manipulated by the image's owner.
-func (c *Cache) info(ctx context.Context, path, format string) (*qemuimg.Info, error) {
+func (c *Cache) info(ctx context.Context, path, format string) (*confine.Info, error) {
 	out, err := c.qemuImg(ctx, path, "", "info", "--output=json", "-f", qemuNames[format])
 	if err != nil {
 		return nil, err
 	}
-	info := &qemuimg.Info{}
+	info := &confine.Info{}
 	if err := json.Unmarshal(out, info); err != nil {
 		return nil, structs.Errorf(structs.KindInternal, "cannot parse the output of qemu-img info: %w", err)
 	}

@@ -24,8 +24,7 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 	"github.com/vmware/govmomi/vmdk"
 
-	"github.com/kilonova-cloud/kilonova/internal/confine"
-	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -76,7 +75,7 @@ func requireOneFile(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	var info qemuimg.Info
+	var info confine.Info
 	if err := json.Unmarshal(out, &info); err != nil {
 		return fmt.Errorf("invalid output of qemu-img: %w", err)
 	}
@@ -96,13 +95,12 @@ func convert(ctx context.Context, from, format, to string) (*disk, error) {
 
 // qemuImg runs a confined qemu-img on the file from, and on the new file to unless that is "".
 func qemuImg(ctx context.Context, from, to string, args ...string) ([]byte, error) {
-	program, advice := qemuimg.Find()
-	cmd := confine.Command(program, args...)
+	cmd := confine.Command("qemu-img", args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.RunOn(ctx, from, to)
 	if errors.Is(err, exec.ErrNotFound) {
-		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (%s)", advice)
+		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (package qemu-utils)")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))

@@ -1,4 +1,4 @@
-// Package qemuimg has what the image cache and the drivers know about qemu-img.
+// Package qemuimg has what the image cache and the Hyper-V driver both know about qemu-img.
 package qemuimg
 
 import (

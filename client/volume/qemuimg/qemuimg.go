@@ -17,8 +17,8 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/program"
-	"github.com/kilonova-cloud/kilonova/internal/confine"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

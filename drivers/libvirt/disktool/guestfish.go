@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
-	"github.com/kilonova-cloud/kilonova/internal/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 )
 
 const (

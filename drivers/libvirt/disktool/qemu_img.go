@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
-	"github.com/kilonova-cloud/kilonova/internal/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

@@ -1,11 +1,11 @@
-package qemuimg
+package confine
 
 import (
 	"errors"
 	"strings"
 )
 
-// Info has the fields of "qemu-img info" that are used here.
+// Info has the fields of "qemu-img info" about the size of an image and the files that it names.
 type Info struct {
 	File           string `json:"filename"`
 	VirtualSize    int64  `json:"virtual-size"`

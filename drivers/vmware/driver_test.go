@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+	"github.com/vmware/govmomi/nfc"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
@@ -139,7 +141,7 @@ func TestDisksKeepTheirContent(t *testing.T) {
 	l := newLab(t)
 	run := func(args ...string) {
 		t.Helper()
-		out, err := qemuImg(l.ctx, args...)
+		out, err := exec.Command("qemu-img", args...).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}
 	root, drive := l.file(bytes.Repeat([]byte("root"), 1<<16)), l.file(bytes.Repeat([]byte("data"), 1<<14))
@@ -189,11 +191,21 @@ func TestImagesThatNameOtherFiles(t *testing.T) {
 	dir := t.TempDir()
 	for _, image := range [][]string{{"flat", "-o", "subformat=monolithicFlat"}, {"child", "-b", "flat", "-F", "vmdk"}} {
 		path := filepath.Join(dir, image[0])
-		_, err := qemuImg(t.Context(), slices.Concat([]string{"create", "-f", "vmdk"}, image[1:], []string{path, "1M"})...)
-		require.NoError(t, err)
-		_, err = prepareDisks(t.Context(), dir, path, "")
+		args := slices.Concat([]string{"create", "-f", "vmdk"}, image[1:], []string{path, "1M"})
+		require.NoError(t, exec.Command("qemu-img", args...).Run())
+		_, err := prepareDisks(t.Context(), dir, path, "")
 		require.ErrorIs(t, err, driver.ErrInvalid)
 	}
+}
+
+func TestRootDiskIsNotGuessed(t *testing.T) {
+	t.Parallel()
+	info := &nfc.LeaseInfo{Items: make([]nfc.FileItem, 2)}
+	for _, key := range []string{"/vm-7/ParaVirtualSCSIController1:0", "/vm-7/VirtualLsiLogicController0:0"} {
+		info.DeviceUrl = append(info.DeviceUrl, types.HttpNfcLeaseDeviceUrl{Key: key, Disk: new(true)})
+	}
+	_, err := diskURL(info, 0)
+	require.ErrorContains(t, err, "2 disks with the unit number 0")
 }
 
 func TestOtherVMsAreLeftAlone(t *testing.T) {

@@ -24,6 +24,7 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 	"github.com/vmware/govmomi/vmdk"
 
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -67,42 +68,44 @@ func openDisk(path string) (*disk, error) {
 // requireOneFile refuses a user's VMDK that names other files, whose content its conversion would give to
 // the guest.
 func requireOneFile(ctx context.Context, path string) error {
-	out, err := qemuImg(ctx, "info", "--output=json", "-f", diskFormat, path)
+	out, err := qemuImg(ctx, path, "", "info", "--output=json", "-f", diskFormat)
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
+		return driver.Errorf(driver.KindInvalid, "invalid image (want monolithicSparse or streamOptimized): %v", err)
+	}
 	if err != nil {
 		return err
 	}
-	var info struct {
-		Backing  string `json:"backing-filename"`
-		Specific struct {
-			Data struct{ Extents []struct{ Filename string } }
-		} `json:"format-specific"`
-	}
+	var info confine.Info
 	if err := json.Unmarshal(out, &info); err != nil {
 		return fmt.Errorf("invalid output of qemu-img: %w", err)
 	}
-	if extents := info.Specific.Data.Extents; info.Backing != "" || len(extents) != 1 || extents[0].Filename != path {
-		return driver.Errorf(driver.KindInvalid, "the image names other files (want monolithicSparse or streamOptimized)")
+	if err := info.CheckSelfContained(); err != nil {
+		return driver.Errorf(driver.KindInvalid, "the image %v", err)
 	}
 	return nil
 }
 
 func convert(ctx context.Context, from, format, to string) (*disk, error) {
-	if _, err := qemuImg(ctx, "convert", "-f", format, "-O", diskFormat, "-o", "subformat=streamOptimized", from,
-		to); err != nil {
+	if _, err := qemuImg(ctx, from, to, "convert", "-f", format, "-O", diskFormat, "-o",
+		"subformat=streamOptimized"); err != nil {
 		return nil, err
 	}
 	return openDisk(to)
 }
 
-func qemuImg(ctx context.Context, args ...string) ([]byte, error) {
-	out, err := exec.CommandContext(ctx, "qemu-img", args...).Output()
+// qemuImg runs a confined qemu-img on the file from, and on the new file to unless that is "".
+func qemuImg(ctx context.Context, from, to string, args ...string) ([]byte, error) {
+	cmd := confine.Command("qemu-img", args...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	err := cmd.RunOn(ctx, from, to)
 	if errors.Is(err, exec.ErrNotFound) {
 		return nil, driver.Errorf(driver.KindNotSupported, "the driver's machine lacks qemu-img (package qemu-utils)")
 	}
-	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
-		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(failed.Stderr))
+	if err != nil {
+		return nil, fmt.Errorf("cannot convert a disk: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
 	}
-	return out, err
+	return stdout.Bytes(), nil
 }
 
 // importVM makes a VM on an ESXi host, and uploads its disks. After an error vCenter deletes the VM.
@@ -170,12 +173,16 @@ func withLease(ctx context.Context, begin func(context.Context) (*nfc.Lease, err
 
 // diskURL returns the URL of the disk with a unit number. Its key is like /vm-7/VirtualLsiLogicController0:1.
 func diskURL(info *nfc.LeaseInfo, unit int) (*url.URL, error) {
+	var found []*url.URL
 	for i, d := range info.DeviceUrl {
 		if d.Disk != nil && *d.Disk && strings.HasSuffix(cmp.Or(d.Key, d.ImportKey), fmt.Sprint(":", unit)) {
-			return info.Items[i].URL, nil
+			found = append(found, info.Items[i].URL)
 		}
 	}
-	return nil, fmt.Errorf("the lease has no disk with the unit number %d", unit)
+	if len(found) != 1 { // somebody has added a controller, whose disk must not pass for the root disk
+		return nil, fmt.Errorf("the VM has %d disks with the unit number %d (want one)", len(found), unit)
+	}
+	return found[0], nil
 }
 
 // snapshotName is that of the snapshots which exist while a disk is exported.

@@ -262,7 +262,7 @@ func TestBareMetal(t *testing.T) {
 	r.waitStatus("m1", "ERROR", 10*time.Minute)
 	require.Contains(t, r.openstack("server show -f value -c fault m1"), "the image has no partition table")
 
-	r.openstack("server delete --wait m1 m2 third")
+	r.openstack("server delete m1 m2 third") // --wait ends silently at the first server that is in ERROR
 	r.awaitWiped()
 	require.Equal(t, own, r.openstack("port show -f value -c mac_address m1"))
 	log, err := os.ReadFile(filepath.Join(r.agent.dir, "client", "plugins", "redfish.log"))

@@ -16,7 +16,7 @@ type JobPlan struct {
 	PeakInstances int64  `json:"peak_instances"`
 	InstanceQuota int64  `json:"instance_quota"`
 	QuotaError    string `json:"quota_error,omitempty"`
-	// Copies has the ids of the images that PlanJobWithCopies has assumed.
+	// Copies has the ids of the images that must be copied into this region first. Only PlanJobWithCopies sets it.
 	Copies []string `json:"copies,omitempty"`
 }
 

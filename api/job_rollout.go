@@ -76,7 +76,8 @@ func (c *Client) Rollout(ctx context.Context, name string) (r Rollout, err error
 	return r, err
 }
 
-// CancelRollout asks a rollout to end, and changes no job. With purge it removes one that has ended.
+// CancelRollout asks the leader to end the rollout of a job. The jobs that it has submitted keep running. With
+// purge, CancelRollout deletes the record of a rollout that has ended.
 func (c *Client) CancelRollout(ctx context.Context, name string, purge bool) error {
 	query := url.Values{"purge": {strconv.FormatBool(purge)}}
 	response, err := c.do(ctx, http.MethodDelete, jobPath(name)+"/rollout", query, nil)

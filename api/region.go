@@ -5,7 +5,7 @@ import (
 	"net/url"
 )
 
-// Region is a cluster in a federation, or one that is alone.
+// Region is one cluster of a federation. A cluster that has joined no federation lists only itself.
 type Region struct {
 	Name string `json:"name"`
 	URL  string `json:"url"`
@@ -43,7 +43,7 @@ type RegionJoinRequest struct {
 	URL    string `json:"url,omitempty"` // of the joining region; the first join needs it
 }
 
-// Promotion is the result of PromoteRegion.
+// Promotion says which region PromoteRegion has made authoritative, and whether changes may have been lost.
 type Promotion struct {
 	Region string `json:"region"`
 	// HandedOver is set if the former authoritative region has answered, so that no change is lost.
@@ -72,7 +72,7 @@ func (c *Client) JoinRegions(ctx context.Context, request RegionJoinRequest) (re
 	return region, err
 }
 
-// SetRegionURL changes the address of a region in the catalog.
+// SetRegionURL sets the URL at which users reach a region. The catalog derives its endpoints from it.
 func (c *Client) SetRegionURL(ctx context.Context, name, address string) error {
 	return c.put(ctx, "/v1/regions/"+url.PathEscape(name), map[string]string{"url": address}, new(Region))
 }

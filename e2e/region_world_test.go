@@ -50,8 +50,8 @@ type cloudRegion struct {
 	isCut   atomic.Bool
 }
 
-// newRegionWorld starts and joins the regions. The one that is named large has three servers. server has lines for each
-// server block.
+// newRegionWorld starts and joins the regions. large is the name of the region that gets three servers. server is HCL
+// that is added to the server block of each agent.
 func newRegionWorld(t *testing.T, large, server string) *world {
 	t.Helper()
 	w := &world{t: t, wire: newWire(t), dir: t.TempDir()}

@@ -143,7 +143,8 @@ func (f *File) locateInMultiregion(path string) hcl.Range {
 	return f.multiregion.DefRange
 }
 
-// InRegion returns the problems of the job of the i-th region as those of the whole file, for Explain.
+// InRegion adds the i-th region to the paths and messages of problems that its server has found in its job, so that
+// Explain can find their lines in the file.
 func (f *File) InRegion(i int, problems []api.Problem) (all []api.Problem) {
 	for _, p := range problems {
 		all = append(all, api.Problem{Path: fmt.Sprintf("/regions/%d/job%s", i, p.Path),

@@ -28,7 +28,7 @@ var (
 // Cell is a region as Nova's first cells show it: the authoritative one is the parent of all others.
 type Cell struct {
 	Name, Type string // parent, child or self
-	Host       string // of a server's RPC port; "" is none
+	Host       string // with Port, the RPC address of one of the region's servers; "" if none is known
 	Port       int
 }
 

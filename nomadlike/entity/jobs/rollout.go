@@ -179,7 +179,7 @@ type RolloutCancelRequest struct {
 	Purge bool `codec:"purge,omitempty"`
 }
 
-// RolloutCancel cancels or removes a rollout.
+// RolloutCancel asks the leader to end a running rollout, or deletes the record of one that has ended.
 var RolloutCancel = fsm.RegisterOnce(742, "job-rollout-cancel",
 	func(tx *state.Txn, r *RolloutCancelRequest) (fsm.None, error) {
 		old, err := FindRollout(tx, r.Key)

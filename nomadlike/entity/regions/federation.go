@@ -21,7 +21,7 @@ type Federation struct {
 	Version Version `codec:"version"`
 	// GossipKey encrypts the pool of the servers of all regions.
 	GossipKey []byte `codec:"key" json:"-"`
-	// Keystone is set if an external Keystone has the identities. The regions then share their own records only.
+	// Keystone is set if an external Keystone has the identities. Regions then copy the list of regions, but no users.
 	Keystone bool `codec:"keystone,omitempty"`
 }
 

@@ -11,7 +11,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// Copy is a region's copy of the identities. federation.Federation implements it.
+// Copy reports how current this region's copy of the authoritative region's identities is. federation.Federation
+// implements it.
 type Copy interface {
 	// CatchUp returns nil when this server has all acknowledged changes of the original.
 	CatchUp(ctx context.Context) error

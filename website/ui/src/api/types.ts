@@ -775,7 +775,7 @@ export interface JobPlan {
   peak_instances: number;
   instance_quota: number;
   quota_error?: string;
-  /** Copies has the ids of the images that PlanJobWithCopies has assumed. */
+  /** Copies has the ids of the images that must be copied into this region first. Only PlanJobWithCopies sets it. */
   copies?: string[];
 }
 
@@ -1383,7 +1383,7 @@ export interface LoadChange {
   load_after: number;
 }
 
-/** Region is a cluster in a federation, or one that is alone. */
+/** Region is one cluster of a federation. A cluster that has joined no federation lists only itself. */
 export interface Region {
   name: string;
   url: string;
@@ -1427,7 +1427,7 @@ export interface RegionJoinRequest {
   url?: string;
 }
 
-/** Promotion is the result of PromoteRegion. */
+/** Promotion says which region PromoteRegion has made authoritative, and whether changes may have been lost. */
 export interface Promotion {
   region: string;
   /** HandedOver is set if the former authoritative region has answered, so that no change is lost. */

@@ -98,12 +98,20 @@ func (c *Cmd) Give(path string) error {
 	return nil
 }
 
-// limits is a script that executes its arguments. Without setpriv, the agent's service has NoNewPrivileges.
-const limits = `ulimit -c 0; ulimit -d %d; command -v setpriv >/dev/null && set -- setpriv --no-new-privs "$@"
+// limits is a script that executes its arguments. A program in a folder that its user cannot enter is reached
+// by a descriptor. Without setpriv, the agent's service has NoNewPrivileges.
+const limits = `ulimit -c 0; ulimit -d %d
+[ -x "$1" ] || { shift; set -- /proc/self/fd/%s "$@"; }
+[ -z "$LISTEN_FDS" ] || export LISTEN_PID=$$
+command -v setpriv >/dev/null && set -- setpriv --no-new-privs "$@"
 exec "$@"`
 
 func (c *Cmd) run(ctx context.Context) error {
-	shell := []string{"sh", "-c", fmt.Sprintf(limits, c.MemoryMiB<<10), "sh", c.Path}
+	program, err := os.OpenFile(c.Path, unix.O_PATH, 0)
+	if err != nil {
+		return err
+	}
+	shell := []string{"sh", "-c", fmt.Sprintf(limits, c.MemoryMiB<<10, c.pass(program)), "sh", c.Path}
 	c.Path, c.Args, c.Dir = "/bin/sh", append(shell, c.Args[1:]...), "/"
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	id, other := c.user()

@@ -98,3 +98,21 @@ func TestExport(t *testing.T) {
 	require.True(t, bytes.Equal(data, got))
 	require.ErrorContains(t, Export(t.Context(), raw, "qcow2", read), "not in qcow2 format")
 }
+
+func TestProgramInPrivateFolder(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "private")
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	// Written by another process: a fork of this one could hold the file open, and it would be busy.
+	setup := exec.Command("sh", "-c", `cp /bin/echo binary && printf '#!/bin/sh\necho "$1"' >script && chmod 755 *`)
+	setup.Dir = dir
+	require.NoError(t, setup.Run())
+	for _, name := range []string{"binary", "script"} {
+		var out bytes.Buffer
+		c := Command(filepath.Join(dir, name), "hello")
+		c.Stdout, c.Stderr = &out, &out
+		assert.NoError(t, c.Run(t.Context()), name)
+		assert.NoError(t, c.Close())
+		assert.Equal(t, "hello\n", out.String(), name)
+	}
+}

@@ -52,9 +52,9 @@ func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string
 	if err != nil {
 		return err
 	}
-	c := Command("/bin/sh", "-c", `LISTEN_FDS=1 LISTEN_PID=$$ exec qemu-nbd --persistent --shared=4 "$@"`, "sh")
+	c := Command("qemu-nbd", "--persistent", "--shared=4")
 	var stderr bytes.Buffer
-	c.Stderr, c.ExtraFiles = &stderr, []*os.File{listener}
+	c.Stderr, c.ExtraFiles, c.Env = &stderr, []*os.File{listener}, append(c.Env, "LISTEN_FDS=1")
 	if err := prepare(c); err != nil {
 		return errors.Join(err, c.Close())
 	}

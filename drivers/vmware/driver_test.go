@@ -377,7 +377,7 @@ func TestFailedUploadIsRepeated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	d, spec := l.start("c0"), l.spec()
-	l.RefuseUploads.Store(true)
+	l.RefuseTransfers.Store(true)
 	_, err := d.Create(l.ctx, spec)
 	require.ErrorContains(t, err, "cannot upload a disk")
 	require.True(t, driver.Retryable(err))
@@ -386,9 +386,34 @@ func TestFailedUploadIsRepeated(t *testing.T) {
 	require.Equal(t, []string{"", incomplete}, []string{st.OperationID, st.Damage})
 	require.ErrorIs(t, d.Start(l.ctx, new(next(spec))), driver.ErrConflict)
 
-	l.RefuseUploads.Store(false)
+	l.RefuseTransfers.Store(false)
 	l.create(d, spec)
 	require.NotEmpty(t, l.Content(l.devices(spec.InstanceID, (*types.VirtualDisk)(nil))[0]))
+}
+
+func TestRefusedExports(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	d, spec := l.start("c0"), l.spec()
+	spec.PowerOn = false
+	l.create(d, spec)
+	move := &driver.MigrateRequest{InstanceRef: next(spec), DiskDir: t.TempDir()}
+	l.RefuseTransfers.Store(true)
+	_, err := d.ExportDisks(l.ctx, move)
+	require.ErrorContains(t, err, "404")
+	require.NotContains(t, err.Error(), "/nfc/")
+
+	l.RefuseTransfers.Store(false)
+	vm, _ := l.vm(spec.InstanceID)
+	devices, err := vm.Device(l.ctx)
+	require.NoError(t, err)
+	controller, err := devices.FindDiskController("scsi")
+	require.NoError(t, err)
+	added := devices.CreateDisk(controller, reference{}, "")
+	added.CapacityInKB, added.Backing.(*types.VirtualDiskFlatVer2BackingInfo).Datastore = 1024, nil
+	require.NoError(t, vm.AddDevice(l.ctx, added))
+	_, err = d.ExportDisks(l.ctx, move)
+	require.ErrorContains(t, err, "added in vCenter")
 }
 
 func TestLiveMigrationIsAbortedByAnotherProcess(t *testing.T) {

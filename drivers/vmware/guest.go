@@ -27,6 +27,7 @@ type record struct {
 	Stage      stage             `json:"stage"`
 	Operation  string            `json:"operation"`
 	Generation uint64            `json:"generation"`
+	Disks      int               `json:"disks"`      // how many the driver has made
 	Ports      map[string]string `json:"ports"`      // port id to MAC address
 	CardModel  string            `json:"card_model"` // the image's hw_vif_model
 }

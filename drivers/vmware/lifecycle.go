@@ -73,7 +73,7 @@ func (c *cluster) newGuest(ctx context.Context, spec *driver.InstanceSpec, disks
 	if err != nil {
 		return nil, err
 	}
-	r := record{Instance: spec.InstanceID, UUID: uuid.NewString(), Stage: stageImporting,
+	r := record{Instance: spec.InstanceID, UUID: uuid.NewString(), Stage: stageImporting, Disks: len(disks),
 		Generation: spec.Generation, Ports: map[string]string{}, CardModel: spec.Properties()["hw_vif_model"]}
 	var networks []reference
 	for _, nic := range spec.Interfaces {

@@ -27,6 +27,13 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) ([
 		if g.power() != driver.PowerShutdown {
 			return conflict("the guest must be off for the export of its disks")
 		}
+		devices, err := g.vm.Device(ctx)
+		if err != nil {
+			return err
+		}
+		if len(devices.SelectByType((*types.VirtualDisk)(nil))) > g.Disks {
+			return conflict("the VM %s has a disk that was added in vCenter and would be lost", g.state.Name)
+		}
 		return g.export(ctx, path, false)
 	})
 	if err != nil {

@@ -218,7 +218,11 @@ func (g *guest) export(ctx context.Context, path string, quiesce bool) (err erro
 		if err != nil {
 			return err
 		}
-		return g.cluster.client.DownloadFile(ctx, partial, from, nil)
+		err = g.cluster.client.DownloadFile(ctx, partial, from, nil)
+		if err != nil && strings.HasPrefix(err.Error(), "download(") { // the lease's URL is a credential
+			return errors.New(strings.ReplaceAll(err.Error(), from.String(), from.Host))
+		}
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("cannot download the root disk: %w", err)

@@ -51,8 +51,8 @@ type VCenter struct {
 	// Folder is the one for guests.
 	Folder *object.Folder
 
-	// RefuseUploads makes the uploads of disks fail.
-	RefuseUploads atomic.Bool
+	// RefuseTransfers makes the uploads and downloads of disks fail.
+	RefuseTransfers atomic.Bool
 
 	t       testing.TB
 	server  *simulator.Server
@@ -144,7 +144,7 @@ func (v *VCenter) upload(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		_, err = vmdk.Seek(bytes.NewReader(content))
 	}
-	if err != nil || v.RefuseUploads.Load() {
+	if err != nil || v.RefuseTransfers.Load() {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
@@ -152,7 +152,7 @@ func (v *VCenter) upload(w http.ResponseWriter, r *http.Request) {
 }
 
 func (v *VCenter) download(w http.ResponseWriter, r *http.Request) {
-	if content, ok := v.disks.Load(r.PathValue("file")); ok {
+	if content, ok := v.disks.Load(r.PathValue("file")); ok && !v.RefuseTransfers.Load() {
 		_, _ = w.Write(content.([]byte))
 	} else {
 		http.NotFound(w, r)

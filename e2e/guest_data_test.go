@@ -46,7 +46,8 @@ func TestGuestData(t *testing.T) {
 	boot := func(name, source, address string, args ...string) *shell {
 		s.run(append([]string{"--os-compute-api-version", "2.56", "server", "create", name, "--image", "guest",
 			"--flavor", "small", "--key-name", "k", "--password", name + "-s3cret",
-			"--user-data", tempFile(t, dataScript), "--file", "/etc/given=" + tempFile(t, "for "+name),
+			"--user-data", tempFile(t, dataScript), "--file", "/a $(b)/empty=" + tempFile(t, ""),
+			"--file", "/etc/given=" + tempFile(t, "for "+name),
 			"--nic", "net-id=red,tag=front", "--nic", "net-id=static,tag=back,v4-fixed-ip=" + address}, args...)...)
 		waitBooted(s, name, "source="+source)
 		port := s.run("port", "list", "--server", name, "--network", "red", "-f", "value", "-c", "ID")
@@ -76,11 +77,12 @@ func TestGuestData(t *testing.T) {
 	served.run(hasPassword("kilonova"))
 
 	// The next login needs the key that the agent adds.
-	served.run("pidof qemu-ga || { rm .ssh/authorized_keys && /etc/init.d/guest-agent; }")
-	eventually(t, 3*time.Minute, "key and password injected", func() error {
-		_, err := served.try(hasPassword("served-s3cret"))
+	served.run("pidof qemu-ga || { rm .ssh/authorized_keys /etc/given && /etc/init.d/guest-agent; }")
+	eventually(t, 3*time.Minute, "key, password and files injected", func() error {
+		_, err := served.try("grep 'for served' /etc/given && " + hasPassword("served-s3cret"))
 		return err
 	})
+	require.Equal(t, "755 600", served.run("echo $(stat -c %a '/a $(b)' '/a $(b)/empty')"))
 	s.run("server", "set", "--password", "changed-s3cret", "served")
 	served.run(hasPassword("changed-s3cret"))
 
@@ -128,6 +130,9 @@ func useVendorDataAndVFAT(f *site) {
 	path := filepath.Join(a.dir, "guest-data.hcl")
 	require.NoError(f.t, os.WriteFile(path, fmt.Appendf(nil, `
 client { config_drive_format = "vfat" }
+plugin "libvirt" {
+  config { inject_by_agent = true }
+}
 vendor_data {
   file          = %q
   targets       = ["echo@http://%s/"]

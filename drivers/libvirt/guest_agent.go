@@ -22,8 +22,8 @@ const (
 	// agentTimeout limits the wait for an answer of a guest agent. libvirt's default is no limit, and
 	// the guest's owner controls the agent.
 	agentTimeout = 20 * time.Second
-	// probeSeconds limits the wait for the answer to ProbeGuestAgent.
-	probeSeconds = 3
+	// agentProbeTimeout limits the wait for the answer to ProbeGuestAgent.
+	agentProbeTimeout = 3 * time.Second
 	// injectEvery is how often the driver looks for the agents of new guests.
 	injectEvery = time.Second
 	// injectWithin is how long after its first start a guest can get its credentials. Later they
@@ -78,17 +78,29 @@ func (d *Driver) ProbeGuestAgent(ctx context.Context, instanceID string) (*drive
 	if !g.hasAgent {
 		return &driver.GuestAgent{}, nil
 	}
-	limited, cancel := context.WithTimeout(ctx, (probeSeconds+1)*time.Second) // other calls may be ahead
-	defer cancel()
-	answer, err := call(limited, h.agents, describe("ask the guest agent of", g.id),
-		func(s *session) (golibvirt.OptString, error) {
-			return s.QEMUDomainAgentCommand(g.domain, `{"execute": "guest-info"}`, probeSeconds, 0)
-		})
-	var info struct{ Return struct{ Version string } }
-	if err != nil || len(answer) == 0 || json.Unmarshal([]byte(answer[0]), &info) != nil {
+	var info struct{ Version string }
+	if h.agentCommand(ctx, g, agentProbeTimeout, "guest-info", struct{}{}, &info) != nil {
 		return &driver.GuestAgent{}, ctx.Err()
 	}
-	return &driver.GuestAgent{Answers: true, Version: agentVersion.FindString(info.Return.Version)}, nil
+	return &driver.GuestAgent{Answers: true, Version: agentVersion.FindString(info.Version)}, nil
+}
+
+// agentCommand sends the agent a command for which libvirt has no call, and decodes its result.
+func (h *host) agentCommand(ctx context.Context, g *guest, timeout time.Duration, name string, args, result any) error {
+	command, err := json.Marshal(map[string]any{"execute": name, "arguments": args})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout+time.Second) // other calls may be ahead
+	defer cancel()
+	answer, err := call(ctx, h.agents, describe("ask the guest agent of", g.id),
+		func(s *session) (golibvirt.OptString, error) {
+			return s.QEMUDomainAgentCommand(g.domain, string(command), int32(timeout/time.Second), 0)
+		})
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal([]byte(strings.Join(answer, "")), &struct{ Return any }{result})
 }
 
 // agentVersion finds a harmless version in text that the guest's owner controls.
@@ -186,23 +198,28 @@ func (h *host) setClock(id string) {
 
 // credentials are what a new guest has yet to get through its agent.
 type credentials struct {
-	Password string   `json:"password,omitempty"`
-	Keys     []string `json:"keys,omitempty"`
-	Tries    int      `json:"tries,omitempty"`
+	Password string        `json:"password,omitempty"`
+	Keys     []string      `json:"keys,omitempty"`
+	Files    []driver.File `json:"files,omitempty"`
+	Tries    int           `json:"tries,omitempty"`
 }
 
 // credentialsOf returns none unless the image asks for them: many images have an agent, but lock
 // the account root on purpose. A spec without a password is for a disk that has been in use.
 func credentialsOf(spec *driver.InstanceSpec) (c credentials) {
+	if spec.AdminPassword == "" || !announcesAgent(spec) {
+		return c
+	}
+	return credentials{Password: spec.AdminPassword, Keys: sshKeys(spec)}
+}
+
+func announcesAgent(spec *driver.InstanceSpec) bool {
 	properties := spec.ImageProperties // of a root volume
 	if spec.Image != nil {
 		properties = spec.Image.Properties
 	}
 	wanted := strings.ToLower(properties["hw_qemu_guest_agent"])
-	if spec.AdminPassword == "" || !slices.Contains([]string{"1", "t", "true", "on", "y", "yes"}, wanted) {
-		return c
-	}
-	return credentials{Password: spec.AdminPassword, Keys: sshKeys(spec)}
+	return slices.Contains([]string{"1", "t", "true", "on", "y", "yes"}, wanted)
 }
 
 func sshKeys(spec *driver.InstanceSpec) (keys []string) {
@@ -231,7 +248,7 @@ func (d credentialFiles) load(id string) (c credentials, err error) {
 
 // store removes the file if there is nothing left to try.
 func (d credentialFiles) store(id string, c credentials) error {
-	if c.Password == "" && len(c.Keys) == 0 || c.Tries >= injectTries {
+	if c.Password == "" && len(c.Keys)+len(c.Files) == 0 || c.Tries >= injectTries {
 		return d.remove(id)
 	}
 	raw, err := json.Marshal(c)
@@ -279,7 +296,7 @@ func (h *host) inject(ctx context.Context, locks *fencing.Locks, id string) erro
 		return nil
 	}
 	if time.Since(started) > injectWithin {
-		h.log.Info("no guest agent started, password and keys not injected", "instance_id", id)
+		h.log.Info("no guest agent started, nothing injected", "instance_id", id)
 		return h.credentials.remove(id)
 	}
 	g, err := h.find(ctx, id)
@@ -313,5 +330,5 @@ func (h *host) send(ctx context.Context, g *guest, c *credentials) error {
 			c.Keys = nil
 		}
 	}
-	return errors.Join(passwordErr, keysErr)
+	return errors.Join(passwordErr, keysErr, h.sendFiles(ctx, g, c))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// InjectConfig has the keys that say what libguestfs writes into new root disks.
+// InjectConfig has the keys that say what is written into new root disks.
 type InjectConfig struct {
 	// InjectPartition has the root file system: -2 (default) to write nothing, -1 to search for it, 0 for a
 	// disk without partitions, or a number.
@@ -24,6 +24,8 @@ type InjectConfig struct {
 	InjectKey bool `json:"inject_key"`
 	// InjectPassword sets the administrator's password.
 	InjectPassword bool `json:"inject_password"`
+	// InjectByAgent leaves the user's files to the guest's agent, if the image announces one.
+	InjectByAgent bool `json:"inject_by_agent"`
 }
 
 const (
@@ -70,7 +72,10 @@ func (c *InjectConfig) injectionOf(spec *driver.InstanceSpec) *injection {
 	if !c.injects() || spec.RootVolume() != nil || spec.Image.DiskFormat == "iso" {
 		return nil
 	}
-	i := &injection{admin: cmp.Or(adminOf(spec.Properties()), "root"), files: spec.Files}
+	i := &injection{admin: cmp.Or(adminOf(spec.Properties()), "root")}
+	if c.agentFiles(spec) == nil {
+		i.files = spec.Files
+	}
 	if !isWindows(spec.Properties()) {
 		i.interfaces = spec.InterfacesFile
 		if c.InjectPassword {

@@ -30,6 +30,14 @@ func TestInjectionSettings(t *testing.T) {
 	require.Nil(t, (&InjectConfig{InjectPartition: new(-1)}).injectionOf(spec), "credentials need their settings")
 	spec.Files = []driver.File{{Path: "/a"}}
 	require.Nil(t, (&InjectConfig{}).injectionOf(spec), "injection is off by default")
+
+	both := &InjectConfig{InjectPartition: new(-1), InjectByAgent: true}
+	require.Equal(t, spec.Files, both.injectionOf(spec).files)
+	require.Nil(t, both.agentFiles(spec), "the image announces no agent")
+	spec.Image.Properties = map[string]string{"hw_qemu_guest_agent": "yes"}
+	require.Nil(t, both.injectionOf(spec))
+	require.Equal(t, spec.Files, both.agentFiles(spec))
+	require.Nil(t, (&InjectConfig{}).agentFiles(spec), "the agent writes no files by default")
 }
 
 func TestInjectionNeedsGuestfish(t *testing.T) {

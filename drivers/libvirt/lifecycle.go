@@ -76,7 +76,11 @@ func (h *host) build(ctx context.Context, def definition, size int64) (*guest, e
 	if err := h.injectDisk(ctx, def.spec); err != nil {
 		return nil, err
 	}
-	if err := h.credentials.store(id, credentialsOf(def.spec)); err != nil {
+	c := credentialsOf(def.spec)
+	if !h.inherits(def.spec) {
+		c.Files = h.cfg.agentFiles(def.spec)
+	}
+	if err := h.credentials.store(id, c); err != nil {
 		return nil, fileError(describe("store the credentials of", id), err)
 	}
 	return h.define(ctx, def)

@@ -31,7 +31,8 @@ func (m *machine) probeFor(limit string) {
 func (m *machine) addImage() {
 	m.t.Helper()
 	m.send(built(m.t, "guest-image/disk.qcow2"), "guest.qcow2")
-	m.run("kilonova image create guest guest.qcow2; kilonova keypair create mine .ssh/authorized_keys")
+	m.run("qemu-img convert -O vmdk guest.qcow2 guest.vmdk") // which the service must convert without privileges
+	m.run("kilonova image create guest guest.vmdk; kilonova keypair create mine .ssh/authorized_keys")
 }
 
 // runGuest starts the instance hello, and returns its floating IP.

@@ -49,7 +49,7 @@ type Host struct {
 	mu          sync.Mutex
 	fingerprint *driver.Fingerprint  // nil before the first one
 	caps        *driver.Capabilities // nil before the driver has reported them
-	askCaps     bool                 // request caps again, because the driver has restarted
+	askCaps     bool                 // request caps again, because the driver has restarted or has new settings
 	// epoch is that of the lease. It is 0 before the first registration and after another client
 	// has taken over the host.
 	epoch      uint64
@@ -176,6 +176,14 @@ func (h *Host) Restarted() {
 	}
 	wake(h.kick)
 	h.wantReconcile()
+}
+
+// Configured must be called when the driver has new settings. The client then asks for the capabilities again.
+func (h *Host) Configured() {
+	h.mu.Lock()
+	h.askCaps, h.register = true, true
+	h.mu.Unlock()
+	wake(h.kick)
 }
 
 // wantReconcile requests a reconciliation.

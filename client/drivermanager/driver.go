@@ -34,6 +34,9 @@ type DriverConfig struct {
 	// Recover for each instance. It is not called for the first plugin, whether started or
 	// re-attached. If the plugin restarts while OnRestart runs, OnRestart is called once more.
 	OnRestart func()
+	// OnConfigure is called by Configure when the driver has accepted the settings, which may have changed its
+	// capabilities.
+	OnConfigure func()
 }
 
 const (
@@ -431,7 +434,11 @@ func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) er
 			return errClosed(d.plugin.config.Name)
 		}
 		if l != nil {
-			return d.apply(ctx, l, raw)
+			err := d.apply(ctx, l, raw)
+			if err == nil && d.config.OnConfigure != nil {
+				d.config.OnConfigure()
+			}
+			return err
 		}
 		select {
 		case <-changed:

@@ -197,7 +197,7 @@ func newDriverSet(a *agent, name string) (*driverSet, error) {
 
 func (s *driverSet) open(host string, h *client.Host) driver.Driver {
 	d := s.plugin.Driver(drivermanager.DriverConfig{Host: host, DriverConfig: s.config(s.a.config.Plugin(s.name), host),
-		OnFingerprint: h.Fingerprint, OnEvent: h.Event, OnRestart: h.Restarted})
+		OnFingerprint: h.Fingerprint, OnEvent: h.Event, OnRestart: h.Restarted, OnConfigure: h.Configured})
 	s.drivers[host] = d
 	return d
 }

@@ -167,6 +167,18 @@ func TestReload(t *testing.T) {
 }
 
 // A changed program of the driver does not stop the running process.
+func TestReloadOfTheDriversCapabilities(t *testing.T) {
+	t.Parallel()
+	r := startAgent(t, ``)
+	takesQCOW2 := func() bool { return slices.Contains(r.host().Traits, "COMPUTE_IMAGE_TYPE_QCOW2") }
+	require.True(t, takesQCOW2())
+	r.hangup(`
+		plugin "fake" {
+		  config { image_formats = ["raw"] }
+		}`)
+	require.Eventually(t, func() bool { return !takesQCOW2() }, timeout, 5*time.Millisecond)
+}
+
 func TestReloadOfTheDriversProgram(t *testing.T) {
 	t.Parallel()
 	r := startAgent(t, ``)

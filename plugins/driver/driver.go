@@ -39,7 +39,7 @@ type Driver interface {
 	// the key and what would be right. Configure is repeated after the agent re-attaches, with the
 	// same or changed settings.
 	Configure(ctx context.Context, config *Configuration) error
-	// Capabilities says what this driver can do. The answer does not change while the driver runs.
+	// Capabilities says what this driver can do. Only Configure may change the answer.
 	Capabilities(ctx context.Context) (*Capabilities, error)
 	// Fingerprint streams the host's inventory and health: one value at once, then one whenever
 	// something changed. The channel closes when ctx ends or the driver stops.

@@ -2,8 +2,8 @@ package guestdata
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
@@ -27,7 +27,11 @@ func (g *Guest) InterfacesFile() []byte {
 				continue
 			}
 			needed = true
-			text = fmt.Appendf(text, "    address %s\n", netip.PrefixFrom(ip.Address, s.CIDR.Bits()))
+			mask := strconv.Itoa(s.CIDR.Bits()) // BusyBox's ifup takes no length in the address
+			if ip.Address.Is4() {
+				mask = netmask(s.CIDR)
+			}
+			text = fmt.Appendf(text, "    address %s\n    netmask %s\n", ip.Address, mask)
 			if s.Gateway.IsValid() && !routed[family] {
 				text, routed[family] = fmt.Appendf(text, "    gateway %s\n", s.Gateway), true
 			}

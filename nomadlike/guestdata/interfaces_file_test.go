@@ -27,14 +27,16 @@ iface eth0 inet dhcp
 
 auto eth1
 iface eth1 inet static
-    address 10.1.0.5/16
+    address 10.1.0.5
+    netmask 255.255.0.0
     gateway 10.1.0.1
     mtu 1450
     dns-nameservers 10.1.0.6
 
 auto eth2
 iface eth2 inet6 static
-    address fd00::5/64
+    address fd00::5
+    netmask 64
     gateway fd00::1
     mtu 1450
     dns-nameservers fd00::6

@@ -45,7 +45,17 @@ func TestConsoleForVNCViewers(t *testing.T) {
 	c.core.Endpoint = func(*instances.Instance, string) (*instances.ConsoleEndpoint, error) {
 		return &instances.ConsoleEndpoint{}, nil
 	}
-	for network, address := range map[string]string{"tcp": ":0", "unix": filepath.Join(t.TempDir(), "s")} {
+	socket, file := filepath.Join(t.TempDir(), "s"), filepath.Join(t.TempDir(), "f")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	earlier, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket})
+	require.NoError(t, err)
+	for _, taken := range []string{socket, file} {
+		require.Equal(t, ExitFailed, run(t, "instance", "console", "-listen", taken, "one").code)
+		require.FileExists(t, taken)
+	}
+	earlier.SetUnlinkOnClose(false) // as after a kill
+	require.NoError(t, earlier.Close())
+	for network, address := range map[string]string{"tcp": ":0", "unix": socket} {
 		var out, errs safeBuffer
 		ctx, interrupt := context.WithCancel(t.Context())
 		ended := make(chan int)

@@ -2,6 +2,7 @@ package attach
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 
 	"github.com/coder/websocket"
 )
@@ -42,7 +44,7 @@ func (s *Session) Listen(ctx context.Context, id string, at net.Addr) error {
 		return err
 	}
 	revoke()
-	listener, err := net.Listen(at.Network(), at.String())
+	listener, err := listen(at)
 	if err != nil {
 		return err
 	}
@@ -82,6 +84,19 @@ func (s *Session) Listen(ctx context.Context, id string, at net.Addr) error {
 			}
 		})
 	}
+}
+
+// listen replaces a socket that nobody listens on, which remains if the command is killed or its terminal is closed.
+func listen(at net.Addr) (net.Listener, error) {
+	if file, err := os.Lstat(at.String()); err == nil && at.Network() == "unix" && file.Mode().Type() == os.ModeSocket {
+		conn, err := net.Dial("unix", at.String())
+		if err == nil {
+			_ = conn.Close()
+		} else if errors.Is(err, syscall.ECONNREFUSED) {
+			_ = os.Remove(at.String()) // Listen reports a socket that remains
+		}
+	}
+	return net.Listen(at.Network(), at.String())
 }
 
 // relay connects a viewer to a console of its own, because the URL of an earlier one may have expired.

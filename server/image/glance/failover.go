@@ -45,7 +45,12 @@ func (f *failover) RoundTrip(r *http.Request) (resp *http.Response, err error) {
 			return resp, err
 		}
 		if f.current.CompareAndSwap(at, (at+1)%count) {
-			f.log.Warn("endpoint of the Image service failed", "endpoint", f.endpoints[at])
+			cause := err
+			if cause == nil {
+				cause = errors.New(http.StatusText(resp.StatusCode))
+			}
+			f.log.Warn("endpoint of the Image service failed", "endpoint", f.endpoints[at], "error", cause,
+				"next", f.endpoints[(at+1)%count])
 		}
 		if n == count-1 || r.Context().Err() != nil || !repeatable(r, err) {
 			return resp, err

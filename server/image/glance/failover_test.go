@@ -1,6 +1,7 @@
 package glance
 
 import (
+	"bytes"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -28,20 +30,27 @@ func TestFailover(t *testing.T) {
 	defer working.Close()
 	down := httptest.NewServer(nil)
 	down.Close()
+	var logged bytes.Buffer
 	client := func(first string, others ...string) func(method string, in any) (string, error) {
-		c := New(Config{Endpoint: first, Fallbacks: others})
+		c := New(Config{Endpoint: first, Fallbacks: others, Logger: hclog.New(&hclog.LoggerOptions{Output: &logged})})
 		return func(method string, in any) (out string, err error) {
 			return out, c.call(t.Context(), c.withToken("t"), method, "images", nil, in, &out)
 		}
 	}
 
-	call := client(down.URL, overloaded.URL, working.URL+"/image/")
+	call := client(down.URL, overloaded.URL, working.URL+"/image/v2/")
 	for range 2 {
 		got, err := call(http.MethodGet, nil)
 		require.NoError(t, err)
 		require.Equal(t, "/image/v2/images ", got)
 	}
 	require.EqualValues(t, 1, refused.Load(), "the client stays with the endpoint that works")
+	require.Contains(t, logged.String(), "dial tcp")
+	require.Contains(t, logged.String(), `error="Service Unavailable" next=`+working.URL)
+
+	path, err := client(working.URL+"/v2")(http.MethodGet, nil)
+	require.NoError(t, err)
+	require.Equal(t, "/v2/images ", path)
 
 	got, err := client(down.URL, working.URL)(http.MethodPost, 1)
 	require.NoError(t, err)

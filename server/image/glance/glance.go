@@ -64,16 +64,19 @@ func New(c Config) *Client {
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
-	c.Endpoint = strings.TrimRight(c.Endpoint, "/")
+	c.Endpoint = root(c.Endpoint)
 	if len(c.Fallbacks) > 0 {
 		f := &failover{endpoints: []string{c.Endpoint}, next: cmp.Or(c.Transport, http.DefaultTransport), log: c.Logger}
 		for _, endpoint := range c.Fallbacks {
-			f.endpoints = append(f.endpoints, strings.TrimRight(endpoint, "/"))
+			f.endpoints = append(f.endpoints, root(endpoint))
 		}
 		c.Transport = f
 	}
 	return &Client{cfg: c, log: c.Logger}
 }
+
+// root removes the version that many catalogs have in an endpoint. With it, Glance would answer 404 for every image.
+func root(endpoint string) string { return strings.TrimSuffix(strings.TrimRight(endpoint, "/"), "/v2") }
 
 func (c *Client) now() structs.Time { return structs.TimeOf(c.cfg.Now()) }
 

@@ -59,7 +59,7 @@ func New(c Config) *Client {
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
-	c.Endpoint = strings.TrimRight(c.Endpoint, "/")
+	c.Endpoint = strings.TrimSuffix(strings.TrimRight(c.Endpoint, "/"), "/v2.0") // some catalogs have the version
 	return &Client{cfg: c, log: c.Logger, started: structs.TimeOf(c.Now()),
 		session: serviceuser.NewSession(c.Account, c.Transport, "use networks"),
 		changed: make(chan structs.InstanceID, 1024)}

@@ -22,6 +22,14 @@ func TestGlanceProblems(t *testing.T) {
 				"server.image.password_file: missing"}},
 		"no mode": {`endpoint = "https://glance.example.org:9292"`,
 			[]string{`server.image.endpoint: has no effect without server.image.mode = "glance"`}},
+		"wrong fallbacks": {`mode = "glance"
+			endpoint = "http://a"
+			auth_url = "http://u:secret@k"
+			fallback_endpoints = ["http://b:92920"]`,
+			[]string{"fallback_endpoints: invalid port 92920", `invalid URL "http://u:xxxxx@k"`,
+				"username: missing", "project: missing", "password_file: missing"}},
+		"query": {"mode = \"glance\"\nendpoint = \"http://a?x\"\nauth_url = \"http://k\"",
+			[]string{`invalid URL "http://a?x"`, "username: missing", "project: missing", "password_file: missing"}},
 		"wrong mode": {`mode = "s3"`, []string{`server.image.mode: invalid mode "s3"`}},
 		"wrong values": {"mode = \"glance\"\nendpoint = \"glance\"\nauth_url = \"keystone\"\nusername = " +
 			"\"u\"\nproject = \"p\"\npassword_file = \"DIR/none\"\nca_file = \"ca.pem\"",

@@ -97,6 +97,7 @@ func TestConfigErrorsNameTheKey(t *testing.T) {
 	for raw, want := range map[string][]string{
 		`{"socked": "/x"}`:                          {"socked", "the keys are uri, socket,"},
 		`{"uri": 3}`:                                {"uri must be of type string, not number"},
+		`{"inject_key": "yes"}`:                     {"configuration: inject_key must be of type bool"},
 		`{"uri": "xen:///"}`:                        {"uri", "qemu:///system"},
 		`{"virt_type": "fast"}`:                     {"virt_type", "auto, kvm, qemu"},
 		`{"cpu_mode": "fast"}`:                      {"cpu_mode", "may be custom, host-model"},

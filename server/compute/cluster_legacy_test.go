@@ -132,6 +132,7 @@ func TestLegacyAgentBuilds(t *testing.T) {
 	require.JSONEq(t, `{"agent": {"agent_id": 1, `+build+`}}`, c.call("admin "+fmt.Sprintf(create, 200)))
 	c.call("admin " + fmt.Sprintf(create, 409))
 	require.JSONEq(t, `{"agents": [{"agent_id": 1, `+build+`}]}`, c.call(`admin GET /os-agents?hypervisor=kvm 200`))
+	require.Contains(t, c.call(`admin GET /os-agents?hypervisor=QEMU 200`), `"agent_id":1`)
 	require.JSONEq(t, `{"agents": []}`, c.call(`admin GET /os-agents?hypervisor=xen 200`))
 
 	const change = `"version": "9", "url": "http://example.com/9", "md5hash": "ab"`

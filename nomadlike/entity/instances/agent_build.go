@@ -64,10 +64,14 @@ func AgentBuildOf(r state.Reader, ins *Instance) *AgentBuild {
 	return nil
 }
 
+// IsFor reports whether the build is for a hypervisor, by the rules of AgentBuildOf.
+func (b AgentBuild) IsFor(hypervisor string) bool {
+	plain := func(name string) string { return strings.Replace(strings.ToLower(name), "kvm", "qemu", 1) }
+	return plain(b.Hypervisor) == plain(hypervisor)
+}
+
 func (b AgentBuild) sameGuests(o AgentBuild) bool {
-	hypervisor := func(name string) string { return strings.Replace(strings.ToLower(name), "kvm", "qemu", 1) }
-	return hypervisor(b.Hypervisor) == hypervisor(o.Hypervisor) && strings.EqualFold(b.OS, o.OS) &&
-		strings.EqualFold(b.Architecture, o.Architecture)
+	return b.IsFor(o.Hypervisor) && strings.EqualFold(b.OS, o.OS) && strings.EqualFold(b.Architecture, o.Architecture)
 }
 
 // AgentBuildCreate adds a build and gives it an id. A second one for the same guests is KindConflict.

@@ -69,7 +69,7 @@ func (s *service) listAgentBuilds(r *httpapi.Request) (any, error) {
 	found, err := s.AgentBuilds(r.Context(), r.Caller)
 	all, hypervisor := []agentBuild{}, r.Query().Get("hypervisor")
 	for _, b := range found {
-		if hypervisor == "" || hypervisor == b.Hypervisor {
+		if hypervisor == "" || b.IsFor(hypervisor) {
 			all = append(all, agentBuild(b))
 		}
 	}

@@ -24,8 +24,8 @@ func TestGlanceProblems(t *testing.T) {
 			[]string{`server.image.endpoint: has no effect without server.image.mode = "glance"`}},
 		"wrong fallbacks": {`mode = "glance"
 			endpoint = "http://a"
-			auth_url = "http://u:secret@k"
-			fallback_endpoints = ["http://b:92920"]`,
+			auth_url = "http://k"
+			fallback_endpoints = ["http://b:92920", "http://u:secret@k"]`,
 			[]string{"fallback_endpoints: invalid port 92920", `invalid URL "http://u:xxxxx@k"`,
 				"username: missing", "project: missing", "password_file: missing"}},
 		"query": {"mode = \"glance\"\nendpoint = \"http://a?x\"\nauth_url = \"http://k\"",

@@ -130,9 +130,7 @@ func (r *resolver) keystone(k *Keystone) {
 // url adds a problem for a value that is not an HTTP URL to which a path can be added.
 func (r *resolver) url(path, value, example string) {
 	u, err := url.Parse(value)
-	if err == nil && u.User != nil { // the URL appears in logs and in the catalog
-		r.errorf(path, "invalid URL %q (want none with a user or password)", u.Redacted())
-	} else if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(value, "?#") {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(value, "?#") {
 		r.errorf(path, "invalid URL %q (want, for example, %q)", value, example)
 	} else if _, err := strconv.ParseUint(u.Port(), 10, 16); err != nil && u.Port() != "" {
 		r.errorf(path, "invalid port %s (want at most 65535)", u.Port())

@@ -2,6 +2,7 @@ package config
 
 import (
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -111,7 +112,12 @@ func (r *resolver) image() {
 	case "glance":
 		r.externalService(imagePath, i.Mode, "https://glance.example.org:9292", &i.External)
 		for _, endpoint := range i.FallbackEndpoints {
-			r.url(imagePath+".fallback_endpoints", endpoint, "https://glance2.example.org:9292")
+			const path = imagePath + ".fallback_endpoints"
+			if u, err := url.Parse(endpoint); err == nil && u.User != nil { // it appears in logs
+				r.errorf(path, "invalid URL %q (want none with a user or password)", u.Redacted())
+			} else {
+				r.url(path, endpoint, "https://glance2.example.org:9292")
+			}
 		}
 	default:
 		r.errorf(imagePath+".mode", `invalid mode %q (want "builtin" or "glance")`, i.Mode)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
@@ -20,6 +21,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
+
+const execTimeout = 10 * time.Second
 
 // Mount mounts a file with ext4 on dir, unless something is mounted there. The host's kernel trusts the file, so
 // it must be one that the driver has formatted and that no guest can write as a disk.
@@ -100,10 +103,24 @@ func networkOf(controller int) (netns.NsHandle, error) {
 	for pid := range strings.FieldsSeq(string(children)) {
 		ids, _ := os.ReadFile("/proc/" + pid + "/uid_map") // the process may have ended
 		if slices.Contains(strings.Fields(string(ids)), strconv.Itoa(domain.FirstID)) {
-			return netns.GetFromPath("/proc/" + pid + "/ns/net")
+			return openSpace("/proc/" + pid + "/ns/net")
 		}
 	}
 	return netns.None(), fmt.Errorf("process %d has no container", controller)
+}
+
+// openSpace waits until a container has executed its init, which may be after libvirt has reported its start.
+// Before that its namespaces need CAP_SYS_PTRACE, which the agent's service lacks.
+func openSpace(path string) (netns.NsHandle, error) {
+	for deadline := time.Now().Add(execTimeout); ; time.Sleep(20 * time.Millisecond) {
+		space, err := netns.GetFromPath(path)
+		if err == nil {
+			return space, nil
+		}
+		if !errors.Is(err, fs.ErrPermission) || time.Now().After(deadline) {
+			return space, fmt.Errorf("open %s: %w", path, err)
+		}
+	}
 }
 
 // openInner opens the container's device of a link, and makes it the first time. The container may rename the

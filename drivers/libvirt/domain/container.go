@@ -17,8 +17,8 @@ const (
 	// RootFS is the directory in Plan.Dir on which the root disk of a container is mounted.
 	RootFS = "rootfs"
 	// FirstID is the host's id of root in every container, for users and groups. It is above the ranges of
-	// useradd and systemd. It cannot change, because the files of existing containers have it.
-	FirstID = 0x7000_0000
+	// useradd, systemd and package confine. It cannot change, because the files of existing containers have it.
+	FirstID = 0x7200_0000
 	// IDs is the number of users, and of groups, in a container.
 	IDs = 1 << 16
 )

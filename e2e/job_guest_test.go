@@ -59,7 +59,6 @@ func TestJobOfRealShop(t *testing.T) {
 	createImage(s, "customer", "/etc/rc.local", customer)
 	// glibc prefers addresses that begin like its own, so the customer's is equally far from all slots.
 	s.run(strings.Fields("port create --network private --fixed-ip ip-address=10.1.0.200 customer")...)
-	s.run(strings.Fields("server create --flavor m1.small --image customer --port customer customer")...)
 	awaitAnswers := func(image string, slots ...int) (console string) {
 		t.Helper()
 		for _, i := range slots {
@@ -73,7 +72,8 @@ func TestJobOfRealShop(t *testing.T) {
 	}
 
 	f.job(0, "run "+example("shop"))
-	f.requireVersion("shop", 4, 1)
+	f.requireVersion("shop", 4, 1) // before a slot is available, the name has also those that do not listen yet
+	s.run(strings.Fields("server create --flavor m1.small --image customer --port customer customer")...)
 	awaitAnswers("shop-41", 0, 1, 2, 3)
 
 	require.Contains(t, f.job(3, "run -var image=shop-42 "+example("shop")), "kilonova job promote shop")

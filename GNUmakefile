@@ -159,7 +159,7 @@ e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ
 .PHONY: e2e-volumes
 e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volumes, and disks in Ceph (root)
 	scripts/deps/install services
-	$(GO_E2E) -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
+	$(GO_E2E) -parallel 2 -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
 	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
 	$(GO_RACE) -count=1 -timeout 20m -run WithGuestfs ./drivers/libvirt -guestfs
 

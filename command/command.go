@@ -164,11 +164,14 @@ func (a *adapter) runWith(s *session, args []string) error {
 	return a.run(a.ctx, s, args)
 }
 
+// flagGiven reports whether the command line has a flag, even with its default value.
+func flagGiven(set *flag.FlagSet, name string) (found bool) {
+	set.Visit(func(f *flag.Flag) { found = found || f.Name == name })
+	return found
+}
+
 func (d *definition) checkFlags(set *flag.FlagSet) error {
-	missing := slices.Clone(d.required)
-	set.Visit(func(f *flag.Flag) {
-		missing = slices.DeleteFunc(missing, func(name string) bool { return name == f.Name })
-	})
+	missing := slices.DeleteFunc(slices.Clone(d.required), func(name string) bool { return flagGiven(set, name) })
 	if len(missing) > 0 {
 		return usagef("missing -%s: kilonova %s %s", strings.Join(missing, " and -"), d.name, d.usage)
 	}

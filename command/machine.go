@@ -43,10 +43,7 @@ func (f *machineFlags) registerConsent(set *flag.FlagSet) {
 	set.BoolVar(&f.dryRun, "dry-run", false, "Only show the changes")
 }
 
-func (f *machineFlags) given(name string) (found bool) {
-	f.set.Visit(func(one *flag.Flag) { found = found || one.Name == name })
-	return found
-}
+func (f *machineFlags) given(name string) bool { return flagGiven(f.set, name) }
 
 // prepare returns the configuration of the machine, and the steps that come before the agent starts.
 func (f *machineFlags) prepare(ctx context.Context, s *session) (*setup.Machine, []setup.Step, error) {

@@ -29,9 +29,7 @@ func init() {
 				if seconds < 1 || seconds > 999 {
 					return usagef("invalid -seconds %d (want 1 to 999)", seconds)
 				}
-				timed := false
-				flags.Visit(func(f *flag.Flag) { timed = timed || f.Name == "seconds" })
-				if timed && args[0] != "cpu" {
+				if flagGiven(flags, "seconds") && args[0] != "cpu" {
 					return usagef("-seconds is only for the profile cpu")
 				}
 				client, err := s.native(ctx)

@@ -318,7 +318,8 @@ func TestConfiguration(t *testing.T) {
 	})
 	require.False(t, p.Status().Healthy)
 
-	require.ErrorIs(t, d.Configure(e.ctx(), &driver.Configuration{Settings: []byte(`{"second": 4}`)}), driver.ErrInvalid)
+	require.ErrorIs(t, d.Configure(e.ctx(), &driver.Configuration{Settings: []byte(`{"second": 4}`)}),
+		driver.ErrInvalid)
 	e.eventually("the host names the fault of the newest settings", func() bool {
 		return prints.any(func(f *driver.Fingerprint) bool { return strings.Contains(f.HealthDescription, "second") })
 	})

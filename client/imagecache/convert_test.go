@@ -13,20 +13,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// qemuImg returns the path of qemu-img. It skips the test if the tool is not installed.
+// qemuImg returns the path of qemu-img, which the test needs.
 func qemuImg(t *testing.T) string {
 	t.Helper()
 	tool, err := exec.LookPath("qemu-img")
-	switch {
-	case err == nil:
-	case os.Getenv("KILONOVA_TEST_LIBVIRT") == "1":
-		t.Fatal("KILONOVA_TEST_LIBVIRT=1, and qemu-img is missing: install Debian's qemu-utils")
-	default:
-		t.Skip("qemu-img is not installed")
+	if err != nil {
+		testtool.Missing(t, err.Error())
 	}
 	return tool
 }
@@ -247,7 +244,7 @@ func TestHolesNeedNoSpaceInConversion(t *testing.T) {
 	require.NoError(t, err)
 	defer original.Release()
 	if st, err := os.Stat(original.Path); err != nil || onDisk(st) >= st.Size() {
-		t.Skip("the file system shows no holes")
+		testtool.Missing(t, "the file system shows no holes")
 	}
 	c.free = func(string) (int64, error) { return 8 << 20, nil }
 	converted, err := c.Get(t.Context(), img, []string{"qcow2"})

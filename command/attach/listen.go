@@ -86,7 +86,8 @@ func (s *Session) Listen(ctx context.Context, id string, at net.Addr) error {
 	}
 }
 
-// listen replaces a socket that nobody listens on, which remains if the command is killed or its terminal is closed.
+// listen is net.Listen, but first removes a unix socket that refuses connections. A command that was killed
+// leaves such a socket behind.
 func listen(at net.Addr) (net.Listener, error) {
 	if file, err := os.Lstat(at.String()); err == nil && at.Network() == "unix" && file.Mode().Type() == os.ModeSocket {
 		conn, err := net.Dial("unix", at.String())

@@ -256,7 +256,7 @@ func (d *Driver) ResetLinks(ctx context.Context, instanceID string) error {
 	})
 }
 
-// ProbeGuestAgent implements driver.GuestAgentProber. Each running guest has an agent.
+// ProbeGuestAgent implements driver.GuestAgentProber. The agent of every running guest answers.
 func (d *Driver) ProbeGuestAgent(ctx context.Context, instanceID string) (*driver.GuestAgent, error) {
 	agent := &driver.GuestAgent{}
 	return agent, d.do(ctx, "probe_guest_agent", instanceID, func() error {

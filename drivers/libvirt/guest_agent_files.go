@@ -47,7 +47,7 @@ func (h *host) sendFile(ctx context.Context, g *guest, f driver.File) error {
 		status := struct {
 			Exited   bool
 			ExitCode int
-		}{ExitCode: -1} // after a signal there is none
+		}{ExitCode: -1} // the agent sends no exit code if a signal has ended the shell
 		if err := h.agentCommand(ctx, g, agentTimeout, "guest-exec-status", process, &status); err != nil {
 			return err
 		}

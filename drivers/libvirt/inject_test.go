@@ -52,7 +52,8 @@ func TestInjectionNeedsGuestfish(t *testing.T) {
 
 func TestInjectionLeavesInheritedDisks(t *testing.T) {
 	t.Parallel()
-	cfg, err := ParseConfig(&driver.Configuration{Settings: []byte(`{"inject_partition": -1, "inject_password": true}`)})
+	cfg, err := ParseConfig(&driver.Configuration{
+		Settings: []byte(`{"inject_partition": -1, "inject_password": true}`)})
 	must(t, err)
 	cfg.InstancesDir = t.TempDir()
 	h := bareHost(cfg, testLogger(t))
@@ -71,7 +72,7 @@ func TestInjectionRefusesLongPasswords(t *testing.T) {
 func TestInjectionWithGuestfs(t *testing.T) {
 	t.Parallel()
 	if !*withGuestfs {
-		t.Skip("needs -guestfs, as in make e2e-long")
+		t.Skip("needs -guestfs, as in make e2e-volumes")
 	}
 	testtool.Need(t, "guestfish")
 	b := realBed(t)

@@ -138,7 +138,7 @@ func usedBytes(path string) int64 {
 	return stat.Blocks * 512
 }
 
-// kvmGroup returns the group that may use KVM, or nil if there is none but root's.
+// kvmGroup returns the group of /dev/kvm. It returns nil if the device is missing or has root's group.
 func kvmGroup() *uint32 {
 	var device unix.Stat_t
 	if unix.Stat("/dev/kvm", &device) != nil || device.Gid == 0 {

@@ -17,7 +17,8 @@ func TestAgentBuildIsVendorData(t *testing.T) {
 		instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", HypervisorType: "QEMU",
 			Architectures: []string{"x86_64", "aarch64"}})
 	})
-	for _, b := range [][3]string{{"xen", "linux", "x86_64"}, {"kvm", "linux", "x86_64"}, {"qemu", "linux", "aarch64"}} {
+	for _, b := range [][3]string{{"xen", "linux", "x86_64"}, {"kvm", "linux", "x86_64"},
+		{"qemu", "linux", "aarch64"}} {
 		require.NoError(t, fsmtest.Propose(m, instances.AgentBuildCreate, &instances.AgentBuild{Hypervisor: b[0],
 			OS: b[1], Architecture: b[2], Version: "1", URL: b[0] + ":" + b[2], MD5: "ab"}))
 	}

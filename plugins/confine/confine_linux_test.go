@@ -20,7 +20,7 @@ import (
 func needRoot(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can change its user")
+		testtool.Missing(t, "only root can change its user")
 	}
 }
 
@@ -30,7 +30,8 @@ func TestProgramIsUnprivileged(t *testing.T) {
 	dir := t.TempDir()
 	private, output := filepath.Join(dir, "private"), filepath.Join(dir, "output")
 	require.NoError(t, os.WriteFile(private, []byte("secret"), 0o640))
-	c := Command("sh", "-c", `{ id -u; id -G; ulimit -d; cat "$1"; grep -E 'CapEff|NoNewPrivs' /proc/self/status; } >$0`)
+	c := Command("sh", "-c",
+		`{ id -u; id -G; ulimit -d; cat "$1"; grep -E 'CapEff|NoNewPrivs' /proc/self/status; } >$0`)
 	name, err := c.Output(output)
 	require.NoError(t, err)
 	c.Args = append(c.Args, name, private)
@@ -75,7 +76,7 @@ func TestRestrictedRoot(t *testing.T) {
 		{"unshare", "--map-root-user"}} {
 		testtool.Need(t, wrapper[0])
 		if err := exec.Command(wrapper[0], wrapper[1], "true").Run(); err != nil {
-			t.Skipf("%s: %v", wrapper, err)
+			testtool.Missing(t, wrapper[0]+": "+err.Error())
 		}
 		out, err := exec.Command(wrapper[0], wrapper[1], os.Args[0], "-test.run=TestExport").CombinedOutput()
 		assert.NoError(t, err, "%s: %s", wrapper, out)

@@ -2,7 +2,7 @@ package config
 
 import "path/filepath"
 
-// ImageRBD is the image_rbd block within client.
+// ImageRBD is the image_rbd block within client: the host's access to the images of Glance in Ceph.
 type ImageRBD struct {
 	// Pools of Ceph from which the host copies the images of an external Glance
 	// [directly](images.md#copy-images-from-ceph). It needs the program `rbd`.

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 )
 
+// execTimeout limits the wait for a started container to execute its init.
 const execTimeout = 10 * time.Second
 
 // Mount mounts a file with ext4 on dir, unless something is mounted there. The host's kernel trusts the file, so
@@ -109,8 +110,8 @@ func networkOf(controller int) (netns.NsHandle, error) {
 	return netns.None(), fmt.Errorf("process %d has no container", controller)
 }
 
-// openSpace waits until a container has executed its init, which may be after libvirt has reported its start.
-// Before that its namespaces need CAP_SYS_PTRACE, which the agent's service lacks.
+// openSpace opens a namespace of a container. libvirt may report the start before the container has executed its
+// init. Until then openSpace retries, because the file needs CAP_SYS_PTRACE, which the agent's service lacks.
 func openSpace(path string) (netns.NsHandle, error) {
 	for deadline := time.Now().Add(execTimeout); ; time.Sleep(20 * time.Millisecond) {
 		space, err := netns.GetFromPath(path)

@@ -27,7 +27,7 @@ type Guestfish struct {
 	QemuImg QemuImg
 	// Partition has the root file system: -1 to search for it, 0 for the whole disk, or a number.
 	Partition int
-	// KVMGroup, if set, is the group of /dev/kvm. Otherwise the machine is emulated.
+	// KVMGroup is the group of /dev/kvm, which guestfish gets in order to use KVM. With nil it uses emulation.
 	KVMGroup *uint32
 }
 
@@ -149,7 +149,7 @@ func (f *GuestFiles) IsFile(path string) bool {
 	return f.Do("is-file", path, "followsymlinks:true") == "true"
 }
 
-// Read returns the content of a file, or "" if there is none.
+// Read returns the content of a file in the guest, or "" if the file does not exist.
 func (f *GuestFiles) Read(path string) string {
 	if !f.IsFile(path) {
 		return ""

@@ -41,15 +41,9 @@ func (q QemuImg) Info(ctx context.Context, path, format string) (*ImageInfo, err
 	ctx, cancel := context.WithTimeout(ctx, confine.HeaderTimeout)
 	defer cancel()
 	command := confine.Command(string(q), "info", "--output=json", "-f", format)
-	defer command.Close()
-	file, err := command.Input(path)
-	if err != nil {
-		return nil, err
-	}
 	var stdout, stderr bytes.Buffer
 	command.Stdout, command.Stderr = &stdout, &stderr
-	command.Args = append(command.Args, confine.Name(confine.Node{"file": file}))
-	if err := command.Run(ctx); err != nil {
+	if err := command.RunOn(ctx, path, ""); err != nil {
 		return nil, failure(ctx, string(q), err, stderr.String())
 	}
 	info := &ImageInfo{}

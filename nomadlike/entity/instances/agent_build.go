@@ -13,7 +13,7 @@ import (
 // maxAgentBuilds bounds the work for each request of a guest for its data.
 const maxAgentBuilds = 200
 
-// AgentBuild says where guests of one kind get their agent.
+// AgentBuild is a download of a guest agent, for the guests with one hypervisor, system and architecture.
 type AgentBuild struct {
 	ID           int64  `codec:"id"`
 	Hypervisor   string `codec:"hv"`

@@ -43,8 +43,10 @@ const (
 	FormatRegions Format = 14
 	// FormatRemaining adds the attestation of hosts, builds of guest agents, and further changes of instances.
 	FormatRemaining Format = 15
+	// FormatOwners adds the purge of projects, and rules that keep guests and data until a successor is possible.
+	FormatOwners Format = 16
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatRemaining
+	FormatCurrent = FormatOwners
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -38,6 +38,8 @@ type Job struct {
 	NextLaunch Time `json:"next_launch,omitzero"`
 	// Rollout is set if a rollout has made the last submission.
 	Rollout *RolloutMark `json:"rollout,omitempty"`
+	// Warnings says which of its versions cannot be built, and why. Lists and stale reads have none.
+	Warnings []string `json:"warnings,omitempty"`
 	// Index is the log index of the answer, for WatchJob.
 	Index uint64 `json:"index,omitempty"`
 }

@@ -44,6 +44,9 @@ type GroupPlan struct {
 	Unplaced int            `json:"unplaced"`
 	Reason   string         `json:"reason,omitempty"` // why they do not fit
 	Hosts    map[string]int `json:"hosts,omitempty"`  // new instances on each, for administrators
+	// Losses names what slots would lose beyond what the changes of the file say, such as a volume that a user
+	// has attached.
+	Losses []string `json:"losses,omitempty"`
 }
 
 // PlanJob says what RunJob would do, and changes nothing. Mistakes in the spec are an *InvalidError.

@@ -23,6 +23,10 @@ type Orphan struct {
 	Flavor    string `json:"flavor,omitempty"` // its name
 	// Ports has the id and the MAC address of each port, as "ID=MAC", separated by commas.
 	Ports string `json:"ports,omitempty"`
+	// Job, Slot and Version are set for the guest of a job. The version may be one that a restore has lost.
+	Job     string `json:"job,omitempty"`
+	Slot    string `json:"slot,omitempty"`
+	Version uint64 `json:"version,omitempty"`
 }
 
 // Adoption describes the instance for an orphan that the cluster has none for. An existing instance

@@ -1,10 +1,12 @@
 package client
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -24,18 +26,73 @@ func (o origins) path(id structs.InstanceID) string {
 	return filepath.Join(o.dir, filepath.Base(string(id)))
 }
 
-func (o origins) write(w instances.Work) error {
+// arrivalSuffix marks the file with the instances.Arrival of a guest.
+const arrivalSuffix = ".arrival"
+
+// arrivalGrace is longer than a live migration may take.
+const arrivalGrace = 2 * time.Hour
+
+// write records the instance of a piece of work. It keeps a slot that Contradicts the work's, and reports that.
+func (o origins) write(w instances.Work) (contradicts bool, err error) {
 	ins := w.Instance
 	origin := &instances.GuestOrigin{Name: ins.Name, ProjectID: ins.ProjectID, UserID: ins.UserID,
-		FlavorID: ins.Flavor.ID, Flavor: ins.Flavor.Name}
+		FlavorID: ins.Flavor.ID, Flavor: ins.Flavor.Name, Slot: w.Slot}
 	for _, i := range w.Interfaces {
 		origin.Ports = append(origin.Ports, instances.GuestPort{ID: i.PortID, MAC: i.MAC})
 	}
-	data, err := structs.Encode(origin)
-	if old, _ := os.ReadFile(o.path(ins.ID)); err != nil || bytes.Equal(old, data) {
+	for _, v := range w.Volumes {
+		origin.Volumes = append(origin.Volumes, v.VolumeID)
+	}
+	op, old := cmp.Or(w.Operation, &instances.Operation{}), o.read(ins.ID)
+	newGuest := op.Kind == instances.OpRebuild || (op.DestID != "" && op.DestID == op.HostID)
+	contradicts = old != nil && !newGuest && old.Slot.Contradicts(w.Slot)
+	if contradicts {
+		origin.Slot = old.Slot
+	}
+	if !reflect.DeepEqual(old, origin) {
+		err = o.save(o.path(ins.ID), origin)
+	}
+	switch {
+	case w.Operation == nil || op.Kind == instances.OpBuild:
+	case op.Kind == instances.OpLiveMigrate && op.Step == instances.StepPrepare:
+		guest := instances.Guest{InstanceID: ins.ID, Generation: op.Generation, Origin: origin}
+		arrival := &instances.Arrival{Guest: guest, Index: op.CreateIndex}
+		err = errors.Join(err, o.save(o.path(ins.ID)+arrivalSuffix, arrival))
+	default:
+		o.endArrival(ins.ID)
+	}
+	return contradicts, err
+}
+
+func (o origins) save(path string, record any) error {
+	data, err := structs.Encode(record)
+	if err != nil {
 		return err
 	}
-	return errors.Join(os.MkdirAll(o.dir, 0o700), os.WriteFile(o.path(ins.ID), data, 0o600))
+	return errors.Join(os.MkdirAll(o.dir, 0o700), os.WriteFile(path, data, 0o600))
+}
+
+// arrivals returns the guests that live migrations may yet bring.
+func (o origins) arrivals() (all []instances.Arrival) {
+	files, _ := os.ReadDir(o.dir) // it is missing before the first guest
+	for _, f := range files {
+		if !strings.HasSuffix(f.Name(), arrivalSuffix) {
+			continue
+		}
+		var a instances.Arrival
+		data, err := os.ReadFile(filepath.Join(o.dir, f.Name()))
+		if err == nil && structs.Decode(data, &a) == nil {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// endArrival records that a guest has arrived, or never will.
+func (o origins) endArrival(id structs.InstanceID) {
+	if o.dir != "" {
+		_ = os.Remove(o.path(id) + arrivalSuffix) // prune removes what is left
+	}
 }
 
 // read returns nil for a missing or damaged file.
@@ -57,11 +114,18 @@ func (o origins) prune(guests []instances.Guest) {
 	for _, g := range guests {
 		has[string(g.InstanceID)] = true
 	}
+	for _, a := range o.arrivals() {
+		has[string(a.Guest.InstanceID)] = true
+	}
 	for _, f := range files {
 		if has[f.Name()] {
 			continue
 		}
-		if info, err := f.Info(); err == nil && time.Since(info.ModTime()) > originGrace {
+		grace := originGrace
+		if strings.HasSuffix(f.Name(), arrivalSuffix) {
+			grace = arrivalGrace
+		}
+		if info, err := f.Info(); err == nil && time.Since(info.ModTime()) > grace {
 			_ = os.Remove(filepath.Join(o.dir, f.Name())) // the next reconciliation tries again
 		}
 	}
@@ -72,13 +136,26 @@ func (h *Host) keepOrigin(w instances.Work) {
 	if h.origins.dir == "" || w.Instance == nil {
 		return
 	}
-	if err := h.origins.write(w); err != nil {
+	contradicts, err := h.origins.write(w)
+	if contradicts {
+		h.reportOrigin(w.Instance.ID)
+	}
+	if err != nil {
 		h.c.logger.Warn("cannot record the name and owner of a guest", "host", h.cfg.Name, "instance_id", w.Instance.ID,
 			"error", err)
 	}
 }
 
-// orphanOrigin returns the origin of a guest that the cluster has called an orphan, and otherwise nil.
+// reportOrigin adds the origin of a guest to the host's reports. It returns false if they have it already.
+func (h *Host) reportOrigin(id structs.InstanceID) bool {
+	_, reported := h.orphans.LoadOrStore(id, true)
+	if !reported && h.origins.read(id) != nil {
+		h.wantReconcile()
+	}
+	return !reported
+}
+
+// orphanOrigin returns the origin of a guest after reportOrigin, and otherwise nil.
 func (h *Host) orphanOrigin(id structs.InstanceID) *instances.GuestOrigin {
 	if _, orphan := h.orphans.Load(id); !orphan {
 		return nil

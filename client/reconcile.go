@@ -66,7 +66,8 @@ func (h *Host) reconcileLoop(ctx context.Context) {
 // that have ended or moved to another host while this client was disconnected.
 // routine is set if only the period asks for the reconciliation.
 func (h *Host) doReconcile(ctx context.Context, routine bool) error {
-	tasks := h.runner.Tasks() // read before the request, so that the answer covers all of these tasks
+	tasks := h.runner.Tasks()        // read before the request, so that the answer covers all of these tasks
+	arrivals := h.origins.arrivals() // read before the guests, so that one that arrives between is not missed
 	lctx, cancel := context.WithTimeout(ctx, driverTimeout)
 	found, err := h.driver.List(lctx)
 	cancel()
@@ -89,7 +90,13 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 	}
 	for id, t := range tasks { // guests that are being created
 		if byID[id] == nil {
-			req.Guests = append(req.Guests, instances.Guest{InstanceID: id, Generation: t.Generation()})
+			req.Guests = append(req.Guests, instances.Guest{InstanceID: id, Generation: t.Generation(),
+				Origin: h.orphanOrigin(id)})
+		}
+	}
+	for _, a := range arrivals {
+		if byID[a.Guest.InstanceID] == nil && tasks[a.Guest.InstanceID] == nil {
+			req.Arrivals = append(req.Arrivals, a)
 		}
 	}
 	h.runner.AddHardware(req.Guests)
@@ -191,12 +198,9 @@ func (h *Host) restoreImages(files []string, known []instances.Work) {
 
 // warnOrphan notes and logs an orphan, once in the life of this process.
 func (h *Host) warnOrphan(what string, id structs.InstanceID, fields ...any) {
-	if _, logged := h.orphans.LoadOrStore(id, true); !logged {
+	if h.reportOrigin(id) {
 		h.c.logger.Warn(what+": adopt or remove it with `kilonova host orphans`",
 			append([]any{"host", h.cfg.Name, "instance_id", id}, fields...)...)
-		if h.origins.read(id) != nil {
-			h.wantReconcile() // the next request has the origin
-		}
 	}
 }
 
@@ -240,6 +244,7 @@ func (h *Host) destroyLeftover(ctx context.Context, g instances.Guest, task *run
 		return err
 	}
 	h.runner.Forget(g.InstanceID)
+	h.origins.endArrival(g.InstanceID)
 	h.observe(instances.InstanceSync{InstanceID: g.InstanceID, Generation: g.Generation, CleanedUp: true})
 	return nil
 }

@@ -114,11 +114,11 @@ func adoptUnknown(ctx context.Context, s *session, client *api.Client, orphans [
 func orphanRows(orphans []api.Orphan) [][]string {
 	const running = 1 // Nova's power state
 	rows := [][]string{{"ID", "Host", "Instance", "Generation", "Running", "VCPUs", "Memory MiB", "Removing",
-		"Project", "Flavor", "Ports"}}
+		"Project", "Flavor", "Ports", "Slot"}}
 	for _, o := range orphans {
 		rows = append(rows, []string{o.InstanceID, o.Host, cmp.Or(o.Name, "(unknown)"), fmt.Sprint(o.Generation),
 			pick(o.PowerState == running, "yes", "no"), fmt.Sprint(o.VCPUs), fmt.Sprint(o.MemoryMiB),
-			pick(o.Removing, "yes", "no"), o.ProjectID, o.Flavor, o.Ports})
+			pick(o.Removing, "yes", "no"), o.ProjectID, o.Flavor, o.Ports, o.Slot})
 	}
 	return rows
 }

@@ -161,7 +161,7 @@ func (f *follower) await(ctx context.Context, settled func() (bool, error)) erro
 			f.job = j
 			done, err = settled()
 		}
-		if f.job.Status != api.JobDegraded || f.job.Slots["blocked"] == 0 {
+		if !isRefused(&f.job) {
 			moved = time.Now()
 		}
 		refused, _ := errors.AsType[*api.Error](err)
@@ -182,6 +182,13 @@ func (f *follower) await(ctx context.Context, settled func() (bool, error)) erro
 		case <-ctx.Done():
 		}
 	}
+}
+
+// isRefused reports whether a job waits only because the cluster refuses what its slots need. A slot that keeps
+// its guest for that reason is still available.
+func isRefused(j *api.Job) bool {
+	others := j.Slots["unhealthy"] + j.Slots["held"] + j.Slots["lost"]
+	return j.Status == api.JobDegraded && (j.Slots["blocked"] > 0 || others == 0)
 }
 
 // reportSlots prints a line for each slot of a small job that has become available or unhealthy.

@@ -82,6 +82,9 @@ func writeJobPlan(w io.Writer, p *api.JobPlan) {
 		if g.Drifted > 0 {
 			say("~ %s  %s drifted", g.Name, count(g.Drifted, "slot"))
 		}
+		for _, loss := range g.Losses {
+			say("- %s  %s", g.Name, loss)
+		}
 		if g.Unplaced > 0 {
 			say("! %s  no room for %d: %s", g.Name, g.Unplaced, g.Reason)
 		}

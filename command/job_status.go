@@ -69,6 +69,9 @@ func (v jobStatus) write(w io.Writer) {
 	if !j.NextLaunch.IsZero() {
 		about = append(about, [2]string{"Next launch", j.NextLaunch.Local().Format(time.DateTime + " MST")})
 	}
+	for _, warning := range j.Warnings {
+		about = append(about, [2]string{"Warning", warning})
+	}
 	details(w, about)
 	groups := [][]string{{"Group", "Count", "Extra", "Available", "Flavor", "Image"}}
 	for _, g := range j.Groups {

@@ -111,6 +111,72 @@ func TestJobOfRealDatabase(t *testing.T) {
 	require.Contains(t, log, "DATA OF "+before[1].InstanceID)
 }
 
+// diary writes a file at each boot unless it exists, listens, and then prints the file with the id of its boot.
+const diary = `
+[ -f /diary ] || { cat /proc/sys/kernel/random/uuid >/diary; sync; }
+httpd -h /tmp
+while sleep 1; do echo "DIARY $(cat /diary) $(cat /proc/sys/kernel/random/boot_id) END"; done &`
+
+const diaryJob = `
+job "app" {
+  group "db" {
+    flavor = "m1.small"
+    image  = "diary"
+    network "private" {}
+    check "ready" { port = 80 }
+    update { min_healthy_time = "1s" }
+    %s
+  }
+  group "web" {
+    after  = ["db"]
+    flavor = "m1.small"
+    image  = "web"
+    network "private" {}
+    check "ready" { port = %d }
+    update {
+      min_healthy_time = "1s"
+      healthy_deadline = %q
+    }
+  }
+}`
+
+func TestJobOfRealGuestKeepsItsFile(t *testing.T) {
+	t.Parallel()
+	f := newSite(t, 1, 1)
+	s := f.prepareExamples()
+	createImage(s, "diary", "/etc/rc.local", diary)
+	createImage(s, "web", "/etc/rc.local", "httpd -h /tmp")
+	run := func(code int, db string, webPort int, webDeadline string) string {
+		path := filepath.Join(t.TempDir(), "app.hcl")
+		require.NoError(t, os.WriteFile(path, fmt.Appendf(nil, diaryJob, db, webPort, webDeadline), 0o600))
+		return f.job(code, "run "+path)
+	}
+	entry := regexp.MustCompile(`DIARY \S{36} \S{36} END`)
+	nextEntry := func() string {
+		seen := len(entry.FindAllString(f.job(0, "logs app app-db-0"), -1))
+		all := entry.FindAllString(waitConsole(s, "app-db-0", time.Minute, "a further entry", func(c string) bool {
+			return len(entry.FindAllString(c, -1)) > seen
+		}), -1)
+		return all[len(all)-1]
+	}
+	run(0, "", 80, "5m")
+	first := nextEntry()
+
+	require.Contains(t, run(1, `constraint "zone" { values = ["nowhere"] }`, 80, "5m"), "its guest stays")
+	f.job(0, "fail -detach app")
+	f.requireVersion("app", 2, 3)
+	require.Equal(t, first, nextEntry(), "after an impossible update")
+
+	require.Contains(t, run(1, `tags = ["new"]`, 81, "5s"), "version 5 reverts")
+	f.requireVersion("app", 2, 5)
+	require.Equal(t, first, nextEntry(), "after the failed deployment of another group")
+
+	s.run("image", "delete", "diary")
+	require.Contains(t, f.job(0, "status app"), "group db of version 5 cannot be built")
+	require.Contains(t, f.job(1, "restart -replace app app-db-0"), "Can not find requested image")
+	require.Equal(t, first, nextEntry(), "after the deletion of its image")
+}
+
 // sumOrders prints the parameter of its run, and fails unless it has the default.
 const sumOrders = `
 day=$(sed -n 's/.*"day": *"\([^"]*\)".*/\1/p' /run/metadata/meta.json)

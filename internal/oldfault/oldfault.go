@@ -13,4 +13,6 @@ const (
 	NewerGuestsLose  Fault = "newer-guests-lose"  // a restore destroys the guests that moved since the backup
 	RepeatedWrites   Fault = "repeated-writes"    // every write with an unknown result is proposed again
 	GroupsMissMoves  Fault = "groups-miss-moves"  // a member of a server group counts on one host while it moves
+	DestroysFirst    Fault = "destroys-first"     // a job stops or deletes a guest without trying its successor
+	RevertErases     Fault = "revert-erases"      // a revert replaces an instance whose disk has grown
 )

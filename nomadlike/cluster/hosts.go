@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -424,6 +425,7 @@ func changedWork(r state.Reader, open []*instances.Operation, since uint64) []in
 func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, host structs.HostID) instances.Work {
 	w := instances.Work{Operation: op, Instance: ins, Interfaces: instances.InterfacesOn(r, ins.ID, host)}
 	w.SetHardware(r, host)
+	w.Slot = jobs.ForHost(r, ins)
 	if u := identities.GetUser(r, ins.UserID); u != nil {
 		w.UserName = u.Name
 	}
@@ -473,6 +475,11 @@ func (s *Server) hostReconcile(ctx context.Context,
 	r := state.Remembering(s.store.Snapshot()) // each guest's instance and claim are looked at many times
 	if h := instances.GetHost(r, req.HostID); h == nil || h.Epoch != req.Epoch {
 		return nil, structs.Errorf(structs.KindConflict, "host %s has a newer session", req.HostID)
+	}
+	for _, a := range req.Arrivals {
+		if a.Index < state.IndexOffset(r) { // the state accounts for the migrations since its restore
+			req.Guests = append(req.Guests, a.Guest)
+		}
 	}
 	resp, report := compareGuests(r, req), orphanReport(r, req)
 	if release(); report != nil {
@@ -535,6 +542,8 @@ func orphanReport(r state.Reader, req *instances.HostReconcileRequest) *instance
 		if o := instances.AsOrphan(r, req.HostID, g); o != nil {
 			old := instances.GetOrphan(r, g.InstanceID, req.HostID)
 			report.Guests, changed = append(report.Guests, g), changed || old == nil || !reflect.DeepEqual(old, o)
+		} else if jobs.Unrecorded(r, g) {
+			successors, changed = append(successors, g), true
 		} else if replaces := instances.ReplacesOrphan(r, req.HostID, g); replaces ||
 			instances.RestoredResize(r, g.InstanceID) != nil {
 			successors, changed = append(successors, g), changed || replaces

@@ -178,7 +178,9 @@ func (c *Core) ConsoleOutput(_ context.Context, ins *instances.Instance, lines i
 }
 
 // AddHost registers a host with a large capacity.
-func (c *Core) AddHost(name string) *instances.Host { return c.AddHostOfFormat(name, 0) }
+func (c *Core) AddHost(name string) *instances.Host {
+	return c.AddHostOfFormat(name, fsm.FormatCurrent)
+}
 
 // AddHostOfFormat is AddHost for a client that knows a log format.
 func (c *Core) AddHostOfFormat(name string, format fsm.Format) *instances.Host {

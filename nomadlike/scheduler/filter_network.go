@@ -18,7 +18,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	if q.Services != "" || q.EC2 || q.Restriction != "" {
+	if q.Services != "" || q.EC2 || q.Restriction != "" || q.JobNeeds != "" {
 		return true
 	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
@@ -34,6 +34,9 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 	}
 	if q.Services != "" && a.OnlySwitches() || q.EC2 && h.host.Format < fsm.FormatAWS ||
 		q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
+		return false
+	}
+	if q.JobNeeds != "" && h.host.Format < fsm.FormatJobs {
 		return false
 	}
 	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
@@ -53,16 +56,7 @@ func servicesOf(r state.Reader, req *Request) string {
 			return need
 		}
 	}
-	if req.Slot == nil {
-		return ""
-	}
-	switch group := req.Slot.Spec(r); { // a floating IP of a slot needs a router, too
-	case group != nil && len(group.Checks) > 0:
-		return "the checks of jobs"
-	case group != nil && group.Batch.RequireResult:
-		return "the results of batch jobs"
-	}
-	return ""
+	return req.JobNeeds // a floating IP of a slot needs a router, too
 }
 
 // BlockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
@@ -95,10 +89,16 @@ func (networkFilter) why(q *query, h *candidate) string {
 		return "the host's agent is too old for the route tables, DHCP options or metadata options of EC2"
 	}
 	if q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
-		return "the host's agent is too old for " + q.Restriction
+		return TooOld + q.Restriction
+	}
+	if q.JobNeeds != "" && h.host.Format < fsm.FormatJobs {
+		return TooOld + q.JobNeeds
 	}
 	return NotServed + q.Services
 }
+
+// TooOld begins the reason for what the agent of a host lacks. Users may read it.
+const TooOld = "the host's agent is too old for "
 
 // NotServed begins the reason for what a host with networks.Agent.OnlySwitches lacks. Users may read it.
 const NotServed = "the virtual switches of the hypervisor do not serve "

@@ -39,6 +39,7 @@ type Request struct {
 	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
 	EC2          bool     // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
 	Restriction  string   // networks.Restriction of one of the ports, or ""
+	JobNeeds     string   // jobs.Group.NeedsOfHost of its slot, or ""
 	Stores       []string // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
@@ -90,6 +91,9 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req.setHardware(HardwareOf(r, ins, flavor, op))
 	if req.Slot = jobs.SlotOf(r, ins.ID); req.Slot != nil && op.Kind == instances.OpBuild {
 		req.Shun = req.Slot.Avoid
+	}
+	if req.Slot != nil {
+		req.JobNeeds = req.Slot.Spec(r).NeedsOfHost()
 	}
 	req.Services = servicesOf(r, &req)
 	for _, p := range networks.DevicePorts(r, string(ins.ID)) {

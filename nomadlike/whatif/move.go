@@ -2,9 +2,11 @@ package whatif
 
 import (
 	"context"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
@@ -93,10 +95,20 @@ func (s *Simulation) CompleteVolume(ctx context.Context, id structs.VolumeID) er
 	return nil
 }
 
-// Delete deletes an instance.
+// Delete deletes an instance, and the volumes that go with it.
 func (s *Simulation) Delete(ctx context.Context, ins *instances.Instance) error {
-	_, err := s.run(ctx, s.operation(ins, instances.OpDelete))
-	return err
+	disks := slices.Collect(volumes.InstanceDisks(s.State(), ins.ID))
+	if _, err := s.run(ctx, s.operation(ins, instances.OpDelete)); err != nil {
+		return err
+	}
+	for _, a := range disks {
+		v := volumes.GetVolume(s.State(), a.VolumeID)
+		if v != nil && len(v.Jobs) > 0 && v.Jobs[0].Kind == volumes.JobDelete {
+			done := &volumes.Outcome{VolumeID: v.ID, Job: v.Jobs[0].Number}
+			s.write(func(tx *state.Txn) { volumes.Report(tx, v.Engine, done, s.now) })
+		}
+	}
+	return nil
 }
 
 func (s *Simulation) run(ctx context.Context, op instances.Operation) (Decision, error) {

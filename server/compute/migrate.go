@@ -132,7 +132,7 @@ func (s *Service) LiveMigrate(ctx context.Context, caller policy.Caller, id stru
 	return op.ID, s.move(ctx, caller, op, "")
 }
 
-// MoveRequest returns the request by which the leader begins OpLiveMigrate, OpMigrate or OpConfirmResize in
+// MoveRequest returns the request by which the leader begins a migration, its confirmation or a stop in
 // the name of a user. It passes the lock, needs the instance unchanged, and authorizes nothing.
 func MoveRequest(by policy.Caller, ins *instances.Instance, kind instances.OperationKind,
 	now structs.Time) *instances.OperationCreateRequest {

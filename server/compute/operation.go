@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/image/signature"
@@ -212,6 +213,14 @@ func slotOf(ctx context.Context) *instances.SlotRef {
 	return slot
 }
 
+type simulationKey struct{}
+
+// InSimulation returns a context in which operations on existing instances make all their checks, and then
+// begin in a simulation instead of the cluster.
+func InSimulation(ctx context.Context, sim *whatif.Simulation) context.Context {
+	return context.WithValue(ctx, simulationKey{}, sim)
+}
+
 // begin starts an operation without arguments.
 func (s *Service) begin(ctx context.Context, caller policy.Caller, rule *policy.Rule, id structs.InstanceID,
 	kind instances.OperationKind) error {
@@ -248,13 +257,18 @@ func (s *Service) start(ctx context.Context, caller policy.Caller, op instances.
 // propose commits a request for an operation, after it has set the fields that all requests share.
 // It waits for changes of devices, which have no task state that a client could wait for.
 func (s *Service) propose(ctx context.Context, caller policy.Caller, req *instances.OperationCreateRequest) error {
+	var proposer fsm.Proposer = s.core
+	sim, simulated := ctx.Value(simulationKey{}).(*whatif.Simulation)
+	if simulated {
+		proposer = sim
+	}
 	commit := func() error {
 		req.Admin, req.Now, req.Slot = caller.IsAdmin(), s.Time(), slotOf(ctx)
-		_, err := commands.OperationCreate.Propose(ctx, s.core, req)
+		_, err := commands.OperationCreate.Propose(ctx, proposer, req)
 		return err
 	}
 	// The keeper of jobs must not wait, and tries again by itself.
-	if t := operation.Of(req.Operation.Kind); t == nil || t.Allow.AnyTask || slotOf(ctx) != nil {
+	if t := operation.Of(req.Operation.Kind); t == nil || t.Allow.AnyTask || slotOf(ctx) != nil || simulated {
 		return commit()
 	}
 	return s.inTurn(ctx, req.Operation.InstanceID, commit)

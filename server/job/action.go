@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -48,7 +49,13 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 			}))
 		}
 		for _, st := range part {
-			if st.err = cmp.Or(refused, st.err); st.err == nil {
+			caller := caller
+			if refused != nil && s.needsNoOwner(st) {
+				caller = formerOwner(j)
+			} else {
+				st.err = cmp.Or(refused, st.err)
+			}
+			if st.err == nil {
 				calls.Go(func() error {
 					st.err = s.call(ctx, caller, rd, st)
 					return nil
@@ -57,6 +64,26 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 		}
 	}
 	_ = calls.Wait()
+}
+
+// needsNoOwner reports whether a step only ends what its job does not want any more, after a stop, a scaling or
+// a timeout. That must not wait for a user who is gone. External services take no request without a token.
+func (s *Service) needsNoOwner(st *step) bool {
+	switch st.action {
+	case start: // of a guest that the job has stopped in vain
+		return st.withdraws
+	case stop, remove:
+		return st.slot.Run > 0 || st.slot.Task == jobs.TaskRetire
+	case release:
+		return s.Neutron == nil && s.Cinder == nil
+	}
+	return st.action == collect
+}
+
+// formerOwner returns the caller for the steps that need no owner.
+func formerOwner(j *jobs.Job) policy.Caller {
+	return policy.Caller{Authenticated: true, UserID: j.Owner.UserID, ProjectID: j.ProjectID,
+		Roles: []string{"member", "reader"}, RequestID: "req-" + nomadlike.NewUUID()}
 }
 
 // ref returns the reference for the action of a step.
@@ -78,8 +105,6 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 		return s.create(ctx, caller, rd, st)
 	case release:
 		return s.release(ctx, caller, rd, st.slot)
-	case rehearse:
-		return s.checkReplacement(ctx, caller, rd, st.slot)
 	case adjust:
 		return s.adjust(ctx, caller, rd, st.slot, st.change)
 	case collect: // a guest that is gone has no console, and its slot ends all the same
@@ -95,8 +120,10 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 		err = s.Compute.ConfirmResize(ctx, caller, id)
 	case revertResize:
 		err = s.Compute.RevertResize(ctx, caller, id)
-	case resize, rebuild:
-		err = s.update(ctx, caller, rd, st)
+	case resize:
+		err = s.Compute.Resize(ctx, caller, id, string(st.slot.Spec(rd).Template.FlavorID), "")
+	case rebuild:
+		err = s.rebuild(ctx, caller, st.slot.Spec(rd), st.slot)
 	case remove:
 		err = s.Compute.ForceDelete(ctx, caller, id)
 	}
@@ -106,7 +133,9 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 func (s *Service) create(ctx context.Context, caller policy.Caller, rd state.Reader, st *step) error {
 	spec := filling(rd, st.group(rd), st.slot)
 	if s.Neutron != nil {
-		ports, err := s.inNeutron(caller, st.slot).provide(ctx, st.group(rd),
+		next := *st.slot
+		next.Version = st.version
+		ports, err := s.inNeutron(caller, st.slot, next.KeepsFloatingIPs(rd)).provide(ctx, st.group(rd),
 			!isExtra(jobs.Get(rd, st.slot.Key), st.slot))
 		if err != nil {
 			return err
@@ -127,26 +156,12 @@ func withoutHosts(err error) error {
 	return err
 }
 
-// update resizes or rebuilds an instance. If that is not possible, it turns the step into a replacement.
-func (s *Service) update(ctx context.Context, caller policy.Caller, rd state.Reader, st *step) (err error) {
-	g := st.slot.Spec(rd)
-	want, t := instanceOf(g, st.slot), &g.Template
-	if st.action == resize {
-		err = s.Compute.Resize(ctx, caller, st.slot.InstanceID, want.FlavorID, "")
-	} else {
-		err = s.Compute.Rebuild(ctx, caller, st.slot.InstanceID, compute.RebuildSpec{ImageID: string(t.ImageID),
-			Reimage: true, Metadata: &want.Metadata, PublicKey: t.PublicKey,
-			KeyName:  compute.Change[string]{Set: true, Value: t.KeyName},
-			UserData: compute.Change[[]byte]{Set: true, Value: want.UserData}})
-	}
-	if !structs.IsKind(err, structs.KindInvalid) && !structs.IsKind(err, structs.KindNotSupported) ||
-		g.Update.Allow < jobs.Replace {
-		return err
-	}
-	if err = s.checkReplacement(ctx, caller, rd, st.slot); err == nil {
-		st.status.Task = jobs.TaskReplace
-	}
-	return err
+func (s *Service) rebuild(ctx context.Context, caller policy.Caller, g *jobs.Group, slot *jobs.Slot) error {
+	want, t := instanceOf(g, slot), &g.Template
+	return s.Compute.Rebuild(ctx, caller, slot.InstanceID, compute.RebuildSpec{ImageID: string(t.ImageID),
+		Reimage: true, Metadata: &want.Metadata, PublicKey: t.PublicKey,
+		KeyName:  compute.Change[string]{Set: true, Value: t.KeyName},
+		UserData: compute.Change[[]byte]{Set: true, Value: want.UserData}})
 }
 
 // adjust makes the changes in place. It begins at most one operation, and the next turn finds what is left.
@@ -161,9 +176,8 @@ func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Rea
 	if d.has("tags") {
 		try(s.Compute.ReplaceTags(ctx, caller, id, want.Tags))
 	}
-	for port, groups := range d.groups {
-		try(s.Network.Ports.Update(ctx, caller, port, network.Change[networks.PortSpec]{
-			Given: network.Given{"security_groups"}, Apply: func(p *networks.PortSpec) { p.Port.Groups = groups }}))
+	for port, change := range d.ports {
+		try(s.Network.Ports.Update(ctx, caller, port, change))
 	}
 	for _, floating := range d.release {
 		try(nil, s.Network.FloatingIPs.Delete(ctx, caller, floating, nil))
@@ -174,7 +188,8 @@ func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Rea
 			{Spec: networks.FloatingIPSpec{FloatingIP: f}, Given: network.Given{"port_id"}}}))
 	}
 	if s.Neutron != nil {
-		try(s.inNeutron(caller, slot).provide(ctx, slot.Spec(rd), !isExtra(jobs.Get(rd, slot.Key), slot)))
+		ports := s.inNeutron(caller, slot, slot.KeepsFloatingIPs(rd))
+		try(ports.provide(ctx, slot.Spec(rd), !isExtra(jobs.Get(rd, slot.Key), slot)))
 		try(nil, s.Neutron.Refresh(ctx, s.core, id))
 	}
 	for volumeID, size := range d.sizes {
@@ -214,7 +229,7 @@ func (s *Service) extend(ctx context.Context, caller policy.Caller, rd state.Rea
 // release deletes the external ports of a slot, and its volumes if the job says so.
 func (s *Service) release(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot) error {
 	if s.Neutron != nil {
-		if _, err := s.inNeutron(caller, slot).provide(ctx, &jobs.Group{}, false); err != nil {
+		if _, err := s.inNeutron(caller, slot, false).provide(ctx, &jobs.Group{}, false); err != nil {
 			return err
 		}
 	}

@@ -3,14 +3,16 @@ package job
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
 
-// execute lets the slots of a run begin, in the order of their groups and not too many at a time.
-func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
+// execute lets the slots of a run begin, in the order of their groups and not too many at a time. idle says
+// that no slot of the job has an instance, whose end would make room.
+func (v *view) execute(run *jobs.Run, idle bool, slotsOf func(group string) []*step) {
 	if run.Status != jobs.RunRunning || run.Cancelled {
 		return
 	}
@@ -24,7 +26,10 @@ func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
 				waits = waitsFor(name)
 			}
 		}
-		room := g.Batch.Parallel
+		room, blocked := g.Batch.Parallel, ""
+		if idle {
+			blocked = v.blockedTooLong(slotsOf(g.Name), g.Batch.Timeout)
+		}
 		for _, st := range slotsOf(g.Name) {
 			if st.slot.InstanceID != "" {
 				room--
@@ -36,13 +41,27 @@ func (v *view) execute(run *jobs.Run, slotsOf func(group string) []*step) {
 			case failed != "":
 				st.status.End, st.status.Failure = jobs.SlotFailed,
 					"it did not run, because group "+failed+" has failed"
+			case blocked != "":
+				st.status.End = jobs.SlotFailed
+				st.status.Failure = clip.Middle(blocked, maxReason)
 			case waits == "" && room > 0:
-				st.action, st.version, room = create, run.Version, room-1
+				v.fill(st, run.Version)
+				room--
 			default:
 				st.status.State, st.status.Reason = jobs.SlotPending, waits
 			}
 		}
 	}
+}
+
+// blockedTooLong returns the failure of the slots of a group if one has been blocked for its timeout, or "".
+func (v *view) blockedTooLong(steps []*step, timeout time.Duration) string {
+	for _, st := range steps {
+		if st.empty() && st.slot.State == jobs.SlotBlocked && v.elapsed(markOf("blocked", st.slot, 0), timeout) {
+			return "it could not start within " + brief(timeout) + why(st.slot)
+		}
+	}
+	return ""
 }
 
 // waitsFor returns the reason of a slot that gets its first instance after those of another group.

@@ -221,3 +221,60 @@ func TestOrderPassesThroughAGroupWithoutSlots(t *testing.T) {
 		c.requireStates(jobs.SlotFailed, jobs.SlotFailed)
 	})
 }
+
+func TestRunsGoInTheOrderOfTheirEndsAndLeaveTheirKeys(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := batchOf(1, api.BatchSpec{})
+		spec.Parameterized = &api.ParameterizedSpec{}
+		c.run(spec)
+		dispatch := func(key string) uint64 {
+			run, err := c.Dispatch(c.ctx, alice, "shop", api.DispatchRequest{IdempotencyKey: key})
+			require.NoError(t, err)
+			c.pass(time.Second)
+			return run.Number
+		}
+		dispatch("long")
+		for i := range 23 {
+			dispatch(fmt.Sprint("short-", i))
+			c.powerOff(len(c.slots()) - 1)
+		}
+		c.powerOff(0)
+		dispatch("")
+		require.NotNil(t, jobs.GetRun(c.core.Stale(), shop, 1))
+		require.Nil(t, jobs.GetRun(c.core.Stale(), shop, 2))
+		require.Equal(t, uint64(2), dispatch("short-0"))
+		c.pass(25 * time.Hour)
+		require.Equal(t, uint64(26), dispatch("short-0"))
+	})
+}
+
+func TestTimeoutEndsASlotWhoseUserIsGone(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(batchOf(2, api.BatchSpec{Timeout: "10m", Parallel: new(1)}))
+		c.removeUser("alice")
+		c.pass(11 * time.Minute)
+		c.requireStates(jobs.SlotFailed, jobs.SlotBlocked)
+		require.Zero(t, c.live())
+		c.pass(11 * time.Minute)
+		require.Contains(t, c.slots()[1].Reason, "it could not start within 10m: the job's user")
+		require.Equal(t, jobs.RunFailed, c.runs()[0].Status)
+	})
+}
+
+func TestBuildOnALostHostIsNotRepeated(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		var hosts []structs.HostID
+		c.fail = func(op *instances.Operation) string {
+			if op.Kind == instances.OpBuild && op.Step == instances.StepImage {
+				hosts = append(hosts, op.HostID)
+				c.loseHost(op.HostID)
+				c.fence(op.HostID)
+			}
+			return ""
+		}
+		c.run(batchOf(1, api.BatchSpec{}))
+		c.pass(time.Minute)
+		c.requireStates(jobs.SlotFailed)
+		require.Len(t, hosts, 1)
+	})
+}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -158,7 +157,8 @@ func (s *Service) Restart(ctx context.Context, caller policy.Caller, name string
 		for slot := range jobs.Slots(rd, j.Key) {
 			for i := 0; r.NewVolumes && i < len(slot.Volumes); i++ {
 				_, err := s.Compute.Volumes.Volume(ctx, caller, string(slot.Volumes[i].ID))
-				if structs.IsKind(err, structs.KindNotFound) && volumes.GetVolume(rd, slot.Volumes[i].ID) == nil {
+				unknown := !slot.Volumes[i].External || structs.IsKind(err, structs.KindNotFound)
+				if unknown && slot.OwnVolume(rd, slot.Volumes[i].ID) == nil {
 					request.Missing = append(request.Missing, slot.Volumes[i].ID)
 				} else if err != nil {
 					return err

@@ -1,8 +1,6 @@
 package job
 
 import (
-	"bytes"
-	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -14,13 +12,14 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 // classes has the class of a change of each attribute that instances depend on. "attachments" stands for
 // ports and volumes that were attached or detached through other APIs.
 var classes = map[string]jobs.Class{
 	"metadata": jobs.InPlace, "tags": jobs.InPlace, "security_groups": jobs.InPlace, "floating_ip": jobs.InPlace,
-	"size": jobs.InPlace, "attachments": jobs.InPlace,
+	"size": jobs.InPlace, "attachments": jobs.InPlace, "port_security": jobs.InPlace, "admin_state": jobs.InPlace,
 	"flavor": jobs.Resize,
 	"image":  jobs.Rebuild, "user_data": jobs.Rebuild, "key": jobs.Rebuild,
 	"hints": jobs.Replace, "on_partition": jobs.Replace, "config_drive": jobs.Replace, "root_volume": jobs.Replace,
@@ -32,7 +31,7 @@ type difference struct {
 	names  []string // keys of classes
 	shrink bool     // the flavor has a smaller disk
 
-	groups       map[structs.PortID][]structs.SecurityGroupID
+	ports        map[structs.PortID]network.Change[networks.PortSpec]
 	sizes        map[structs.VolumeID]int64
 	attach       []jobs.SlotVolume
 	extraPorts   []structs.PortID
@@ -48,6 +47,11 @@ func (d *difference) note(name string, differs bool) {
 }
 
 func (d *difference) has(name string) bool { return slices.Contains(d.names, name) }
+
+// drop removes a name if the difference is not to be corrected.
+func (d *difference) drop(name string, drop bool) {
+	d.names = slices.DeleteFunc(d.names, func(other string) bool { return drop && other == name })
+}
 
 // needs reports whether one of the differences has a class.
 func (d *difference) needs(class jobs.Class) bool {
@@ -68,11 +72,13 @@ func (d *difference) class() (worst jobs.Class) {
 // Drift returns the attributes in which users have changed the instance of a slot through other APIs.
 func Drift(rd state.Reader, j *jobs.Job, slot *jobs.Slot) []string {
 	ins := instances.GetInstance(rd, slot.InstanceID)
-	if ins == nil || ins.Deleted() || slot.Run > 0 || slot.Task != jobs.NoTask {
+	correcting := slot.Task != jobs.NoTask && (slot.Task != jobs.TaskAdjust || slot.Reason == "")
+	if ins == nil || ins.Deleted() || slot.Run > 0 || correcting {
 		return nil
 	}
 	d := compare(rd, j, slot, ins, slot.Spec(rd))
-	return slices.DeleteFunc(d.names, func(name string) bool { return name == "floating_ip" }) // the keeper adds it
+	d.drop("floating_ip", true) // the keeper adds it
+	return d.names
 }
 
 // compare returns the difference between the instance of a slot and a group of any version.
@@ -87,14 +93,13 @@ func compare(rd state.Reader, j *jobs.Job, slot *jobs.Slot, ins *instances.Insta
 		}
 		d.shrink = to != nil && compute.ShrinksDisk(from, to)
 	}
-	if ins.Flavor.RootOnVolume { // also an image that only lists volumes, and then leaves no trace
-		written := structs.ImageID(compute.RootImageID(rd, ins.ID))
-		d.note("image", was.ImageID != t.ImageID && was.RootGiB == 0 || t.RootGiB > 0 && written != t.ImageID)
-	} else {
-		d.note("image", ins.ImageID != t.ImageID)
+	has, wants := slot.Content(rd, ins), instances.NewGuestContent(t.ImageID, want.UserData, t.KeyName, t.PublicKey)
+	if ins.Flavor.RootOnVolume && was.RootGiB == 0 { // an image that only lists volumes leaves no trace
+		has.ImageID = was.ImageID
 	}
-	d.note("user_data", !bytes.Equal(ins.UserData, want.UserData))
-	d.note("key", ins.KeyName != t.KeyName || cmp.Or(ins.PublicKeys...) != t.PublicKey)
+	d.note("image", has.ImageID != wants.ImageID)
+	d.note("user_data", has.UserData != wants.UserData)
+	d.note("key", has.Key != wants.Key)
 	d.note("hints", !maps.Equal(was.Hints, t.Hints))
 	d.note("config_drive", was.ConfigDrive != t.ConfigDrive)
 	d.note("root_volume", was.RootGiB != t.RootGiB)
@@ -109,7 +114,7 @@ func compare(rd state.Reader, j *jobs.Job, slot *jobs.Slot, ins *instances.Insta
 }
 
 func (d *difference) comparePorts(rd state.Reader, slot *jobs.Slot, g *jobs.Group) {
-	d.groups = map[structs.PortID][]structs.SecurityGroupID{}
+	d.ports = map[structs.PortID]network.Change[networks.PortSpec]{}
 	d.note("network", len(slot.Ports) != len(g.Networks))
 	for i, id := range slot.Ports[:min(len(slot.Ports), len(g.Networks))] {
 		p, n := networks.GetPort(rd, id), &g.Networks[i]
@@ -117,24 +122,42 @@ func (d *difference) comparePorts(rd state.Reader, slot *jobs.Slot, g *jobs.Grou
 			d.note("network", true)
 			continue
 		}
-		var want []structs.SecurityGroupID
-		for _, group := range n.SecurityGroups {
-			want = append(want, structs.SecurityGroupID(group))
-		}
-		if want == nil && !p.NoSecurity {
-			want = append(want, networks.DefaultGroupID(slot.ProjectID))
-		}
-		if !slices.Equal(p.Groups, want) {
-			d.groups[id] = want
-		}
+		d.comparePort(rd, p, n)
 	}
 	for _, p := range networks.DevicePorts(rd, string(slot.InstanceID)) {
 		if !slices.Contains(slot.Ports, p.ID) && !p.Deleted {
 			d.extraPorts = append(d.extraPorts, p.ID)
 		}
 	}
-	d.note("security_groups", len(d.groups) > 0)
 	d.note("attachments", len(d.extraPorts) > 0)
+}
+
+// comparePort finds what a port has other than a new one would. It keeps port security that a user has added.
+func (d *difference) comparePort(rd state.Reader, p *networks.Port, n *jobs.Network) {
+	var groups []structs.SecurityGroupID
+	for _, group := range n.SecurityGroups {
+		groups = append(groups, structs.SecurityGroupID(group))
+	}
+	insecure := p.NoSecurity && groups == nil && networks.GetNetwork(rd, p.NetworkID).NoSecurity
+	if groups == nil && !insecure {
+		groups = append(groups, networks.DefaultGroupID(p.ProjectID))
+	}
+	var given network.Given
+	differs := func(name, attribute string, differs bool) {
+		d.note(name, differs)
+		if differs {
+			given = append(given, attribute)
+		}
+	}
+	differs("security_groups", "security_groups", !slices.Equal(p.Groups, groups))
+	differs("port_security", "port_security_enabled", p.NoSecurity != insecure)
+	differs("admin_state", "admin_state_up", p.AdminDown)
+	if given != nil {
+		d.ports[p.ID] = network.Change[networks.PortSpec]{Given: given, Apply: func(spec *networks.PortSpec) {
+			spec.Port.Groups, spec.Port.NoSecurity = groups, insecure
+			spec.Port.AdminDown = false
+		}}
+	}
 }
 
 // compareFloatingIPs accepts any floating IP of the right network, and releases only those of the slot.
@@ -166,12 +189,24 @@ func volumeOf(rd state.Reader, slot *jobs.Slot, name string) *volumes.Volume {
 	case i < 0:
 		return nil
 	case !slot.Volumes[i].External:
-		return volumes.GetVolume(rd, slot.Volumes[i].ID)
+		return slot.OwnVolume(rd, slot.Volumes[i].ID)
 	}
 	if a := volumes.DiskOf(rd, slot.InstanceID, slot.Volumes[i].ID); a != nil {
 		return a.Volume(rd)
 	}
 	return &volumes.Volume{Layout: volumes.Layout{ID: slot.Volumes[i].ID, SizeGiB: math.MaxInt32}}
+}
+
+const volumeIsMissing = "its volume %s is missing: `kilonova job restart -new-volumes` makes an empty one"
+
+// missingVolume returns the name of a volume of a group that a slot has had and lost, or "".
+func missingVolume(rd state.Reader, slot *jobs.Slot, g *jobs.Group) string {
+	for _, spec := range g.Volumes {
+		if slot.Volume(spec.Name) != "" && volumeOf(rd, slot, spec.Name) == nil {
+			return spec.Name
+		}
+	}
+	return ""
 }
 
 func (d *difference) compareVolumes(rd state.Reader, slot *jobs.Slot, g *jobs.Group) {

@@ -3,6 +3,7 @@ package job
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/network/neutron/neutrontest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/volume/cinder/cindertest"
@@ -78,6 +80,18 @@ func TestSlotsInAnExternalNeutronAndCinder(t *testing.T) {
 	await(c.submit(user, spec), settled)
 	require.Zero(t, floating())
 
+	old = c.instance(1).ID
+	stays := func(reason string) func() bool {
+		return func() bool { return strings.Contains(c.slots()[1].Reason, reason) && c.instance(1).ID == old }
+	}
+	g.Volumes = append(g.Volumes, api.VolumeSpec{Name: "log", Size: 1, Type: "slow"})
+	await(c.submit(user, spec), stays("Volume type slow"))
+	g.Volumes = g.Volumes[:1]
+	await(c.submit(user, spec), settled)
+	require.NoError(t, neutron.Delete[neutron.SecurityGroup](c.ctx, o.Neutron.As("p"), "d"))
+	await(c.Restart(c.ctx, user, "shop", api.RestartRequest{Slot: "shop-web-1", Replace: true}), stays("not be found"))
+	require.Len(t, c.warnings(), 1)
+
 	g.Checks = []api.CheckSpec{{Name: "ready", Port: 80}}
 	require.Contains(t, c.mistakes(user, spec)[0], "external Neutron")
 	await(c.Scale(c.ctx, user, "shop", "", 1), func() bool { return c.slots()[1].State == jobs.SlotStopped })
@@ -88,6 +102,7 @@ func TestSlotsInAnExternalNeutronAndCinder(t *testing.T) {
 	})
 	require.Empty(t, n.Ports())
 	require.Empty(t, storage.Summary())
+	n.Add("security-groups", neutrontest.Object{"id": "d", "name": "default", "tenant_id": "p"})
 
 	await(c.submit(user, batchOf(1, api.BatchSpec{})), func() bool { return c.slots()[0].State == available })
 	c.report(c.instance(0), instances.InstanceSync{Power: instances.PowerShutdown})

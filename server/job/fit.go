@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
@@ -15,27 +14,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
-
-// checkReplacement returns why a slot would get no new instance if its present one were deleted.
-func (s *Service) checkReplacement(ctx context.Context, caller policy.Caller, rd state.Reader, slot *jobs.Slot) error {
-	sim := whatif.New(rd, s.Compute.Time())
-	empty, err := vacated(ctx, sim, slot)
-	if err != nil {
-		return err
-	}
-	_, err = s.fit(ctx, caller, sim, []*step{{slot: empty, version: slot.Version}})
-	return err
-}
-
-// vacated deletes the instance of a slot in a simulation, and returns the slot.
-func vacated(ctx context.Context, sim *whatif.Simulation, slot *jobs.Slot) (*jobs.Slot, error) {
-	if err := sim.Delete(ctx, instances.GetInstance(sim.State(), slot.InstanceID)); err != nil {
-		return nil, err
-	}
-	u := jobs.SlotUpdate{Slot: jobs.SlotOf(sim.State(), slot.InstanceID).Ref(), Vacate: true}
-	_, err := jobs.SlotsUpdate.Propose(ctx, sim, &jobs.SlotsUpdateRequest{Key: slot.Key, Updates: []jobs.SlotUpdate{u}})
-	return jobs.GetSlot(sim.State(), slot.Key, u.Slot), err
-}
 
 // place adds the instances of steps to a simulation, and gives an error to each step that it cannot.
 func (s *Service) place(ctx context.Context, caller policy.Caller, sim *whatif.Simulation, creations []*step) {
@@ -94,7 +72,8 @@ func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Sim
 	for _, f := range o.Explanation.Refused {
 		fmt.Fprintf(&filters, "; %s refuses %d", f.Filter, f.Count)
 		_, rule, ok := strings.Cut(f.Example, ": ") // without the host's name
-		if ok && (f.Filter == "JobFilter" || strings.HasPrefix(rule, scheduler.NotServed)) {
+		public := strings.HasPrefix(rule, scheduler.NotServed) || strings.HasPrefix(rule, scheduler.TooOld)
+		if ok && (f.Filter == "JobFilter" || public) {
 			fmt.Fprintf(&filters, " (%s)", rule)
 		}
 	}

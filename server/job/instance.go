@@ -54,6 +54,12 @@ func instanceOf(g *jobs.Group, slot *jobs.Slot) compute.CreateSpec {
 	return spec
 }
 
+// contentOf returns what a group makes the guest of a slot from.
+func contentOf(g *jobs.Group, slot *jobs.Slot) instances.GuestContent {
+	t := &g.Template
+	return instances.NewGuestContent(t.ImageID, instanceOf(g, slot).UserData, t.KeyName, t.PublicKey)
+}
+
 // addressOf returns the address that the file gives to a slot, or "" for any.
 func addressOf(n *jobs.Network, index int) string {
 	if index < len(n.Addresses) {

@@ -47,10 +47,10 @@ func (c *cloud) checkCommit(typ fsm.Type, before, after state.Reader) {
 		}
 		return n
 	}
-	// A revert can lower the count, like a user.
-	if now := jobs.Get(after, shop); now != nil && now.Version == j.Version &&
+	// The end of a deployment can lower the count, like a user.
+	if now := jobs.Get(after, shop); now != nil && now.Version == j.Version && now.Counts[0].Slots == count &&
 		(typ == jobs.Advance.Type || typ == commands.OperationCreate.Type) && serving(after) < serving(before) {
-		assert.GreaterOrEqual(c.t, serving(after), g.Budget.Floor(count), "the budget")
+		assert.GreaterOrEqual(c.t, serving(after), g.Budget.Floor(j.Count("web").Target()), "the budget")
 	}
 	most := count + g.Budget.MaxSurge.Of(count)
 	for s := range jobs.Slots(before, shop) {

@@ -20,10 +20,12 @@ import (
 type neutronSlot struct {
 	api  *neutron.API
 	slot *jobs.Slot
+	// keepsFloating leaves the floating IPs on the ports that stay: see jobs.Slot.KeepsFloatingIPs.
+	keepsFloating bool
 }
 
-func (s *Service) inNeutron(caller policy.Caller, slot *jobs.Slot) neutronSlot {
-	return neutronSlot{s.Neutron.As(caller.Token.Reveal()), slot}
+func (s *Service) inNeutron(caller policy.Caller, slot *jobs.Slot, keepsFloating bool) neutronSlot {
+	return neutronSlot{s.Neutron.As(caller.Token.Reveal()), slot, keepsFloating}
 }
 
 func (n neutronSlot) marked() url.Values {
@@ -83,6 +85,9 @@ func (n neutronSlot) port(ctx context.Context, p *neutron.Port, i int, want *job
 		}
 		return neutron.Create[neutron.Port](ctx, n.api, body)
 	case want.SecurityGroups != nil && !slices.Equal(sorted(p.Groups), want.SecurityGroups):
+		if !p.Secure() {
+			body["port_security_enabled"] = true
+		}
 		return neutron.Update[neutron.Port](ctx, n.api, p.ID, body)
 	}
 	return p, nil
@@ -93,7 +98,8 @@ func (n neutronSlot) floatingIP(ctx context.Context, port string, from structs.N
 	all, err := neutron.List[neutron.FloatingIP](ctx, n.api, url.Values{"port_id": {port}})
 	found := false
 	for _, f := range all {
-		if found = found || f.NetworkID == string(from); f.NetworkID != string(from) && f.Description == n.slot.Mark() {
+		found = found || f.NetworkID == string(from)
+		if f.NetworkID != string(from) && f.Description == n.slot.Mark() && !n.keepsFloating {
 			err = cmp.Or(err, neutron.Delete[neutron.FloatingIP](ctx, n.api, f.ID))
 		}
 	}
@@ -106,6 +112,7 @@ func (n neutronSlot) floatingIP(ctx context.Context, port string, from structs.N
 
 // remove deletes ports with the slot's floating IPs, except for those that an instance has.
 func (n neutronSlot) remove(ctx context.Context, ports []neutron.Port) error {
+	n.keepsFloating = false
 	for _, p := range ports {
 		if p.DeviceID != "" {
 			continue

@@ -20,7 +20,33 @@ func location(name string) (*time.Location, error) {
 	return zone, nil
 }
 
-func scheduleOf(p *jobs.Periodic) (*cron.SpecSchedule, error) {
+// searchYears ends the search for a time that the clocks skip each year.
+const searchYears = 10
+
+// schedule has the minutes at which the clocks of a time zone match a cron expression.
+type schedule struct{ cron.SpecSchedule }
+
+// Next implements cron.Schedule. It searches between the changes of the zone's clocks, because the library
+// steps from midnight to midnight, and misses a day that has none.
+func (s schedule) Next(after time.Time) time.Time {
+	fixed := s.SpecSchedule
+	for end := after.AddDate(searchYears, 0, 0); after.Before(end); {
+		local := after.Add(time.Second).In(s.Location)
+		fixed.Location = time.FixedZone(local.Zone())
+		next := fixed.Next(after)
+		_, change := local.ZoneBounds()
+		if !change.IsZero() && !change.After(local) { // ZoneBounds ends a leap year a day early
+			change = local.Add(time.Hour)
+		}
+		if next.IsZero() || change.IsZero() || next.Before(change) {
+			return next
+		}
+		after = change.Add(-time.Second)
+	}
+	return time.Time{}
+}
+
+func scheduleOf(p *jobs.Periodic) (*schedule, error) {
 	const want = `want minute, hour, day, month and weekday, such as "30 2 * * *", or one such as "@daily"`
 	if strings.Contains(p.Cron, "TZ=") || strings.HasPrefix(p.Cron, "@every") || len(p.Cron) > 255 {
 		return nil, fmt.Errorf("invalid cron %.40q (%s)", p.Cron, want)
@@ -29,7 +55,7 @@ func scheduleOf(p *jobs.Periodic) (*cron.SpecSchedule, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid cron %.40q: %w (%s)", p.Cron, err, want)
 	}
-	s := parsed.(*cron.SpecSchedule) // only @every has another type
+	s := &schedule{*parsed.(*cron.SpecSchedule)} // only @every has another type
 	if s.Location, err = location(p.TimeZone); err == nil &&
 		s.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return nil, fmt.Errorf("the cron %.40q names no day that exists", p.Cron)

@@ -75,20 +75,20 @@ func (s *Service) plan(rd state.Reader, sub *submission) *api.JobPlan {
 		n := api.GroupPlan{Name: g.Name, Create: g.create, Remove: g.remove, Extra: g.extra, Drifted: len(g.drifted),
 			InPlace: len(g.changed[jobs.InPlace]), Resize: len(g.changed[jobs.Resize]),
 			Rebuild: len(g.changed[jobs.Rebuild]), Replace: len(g.changed[jobs.Replace])}
-		p.Changed = p.Changed || n.InPlace+n.Resize+n.Rebuild+n.Replace > 0
+		p.Changed = p.Changed || n.InPlace+n.Resize+n.Rebuild+n.Replace > 0 || sub.job.Count(g.Name).Surplus > 0
 		p.Groups = append(p.Groups, n)
 	}
 	for _, c := range sub.job.Counts[min(len(sub.job.Counts), len(sub.groups)):] {
 		p.Groups = append(p.Groups, api.GroupPlan{Name: c.Group, Remove: c.Slots})
+		p.Changed = true
 	}
 	return p
 }
 
-// rehearse commits a submission in a simulation, and brings all groups to their peak. A resized instance
-// needs the room of a new one, because it is replaced if it cannot move.
+// rehearse commits a submission in a simulation, and brings all groups to their peak.
 func (s *Service) rehearse(ctx context.Context, caller policy.Caller, sim *whatif.Simulation, sub *submission,
 	p *api.JobPlan) error {
-	r := sub.request()
+	r, before := sub.request(), sim.State()
 	if r.Job.UpdatedAt, r.Job.Counts = s.Compute.Time(), slices.Clone(r.Job.Counts); sub.old != nil {
 		r.IfIndex = sub.old.ModifyIndex
 	}
@@ -107,14 +107,17 @@ func (s *Service) rehearse(ctx context.Context, caller policy.Caller, sim *whati
 			}
 		}
 	}
+	fork := &preflight{s, unprivileged(caller), sim}
 	for i, g := range sub.groups {
-		play := &rehearsal{s, caller, sim, j, run, g, &p.Groups[i]}
 		if sub.version.Batch { // its groups can wait for each other
-			play.sim = sim.Fork()
+			fork.sim = sim.Fork()
 		}
-		play.fill(ctx, slices.Collect(jobs.GroupSlots(sim.State(), j.Key, run, g.Name))...)
-		if err := play.replace(ctx, slices.Concat(g.changed[jobs.Resize], g.changed[jobs.Replace])); err != nil {
-			return err
+		play := &rehearsal{fork, j, run, g, &p.Groups[i]}
+		play.fill(ctx)
+		play.change(ctx)
+		p.Groups[i].Losses = g.losses
+		if caller.IsAdmin() {
+			play.countHosts(before)
 		}
 	}
 	return nil
@@ -122,56 +125,79 @@ func (s *Service) rehearse(ctx context.Context, caller policy.Caller, sim *whati
 
 // rehearsal simulates the deployment or the run of one group.
 type rehearsal struct {
-	*Service
-	caller policy.Caller
-	sim    *whatif.Simulation
-	job    *jobs.Job
-	run    uint64
-	group  *survey
-	plan   *api.GroupPlan
+	*preflight
+	job   *jobs.Job
+	run   uint64
+	group *survey
+	plan  *api.GroupPlan
 }
 
-// fill gives instances to the slots that are empty, and counts them in the plan.
-func (r *rehearsal) fill(ctx context.Context, slots ...*jobs.Slot) {
+// fill gives instances to the slots that are empty. An extra slot without room is left out of the plan if the
+// deployment can do without it.
+func (r *rehearsal) fill(ctx context.Context) {
 	var steps []*step
-	for _, slot := range slots {
-		if st := (&step{slot: slot, version: r.job.Version}); st.empty() &&
-			(r.run == 0 || slot.Index < r.group.Batch.Parallel) {
+	count := r.job.Count(r.group.Name)
+	for slot := range jobs.GroupSlots(r.sim.State(), r.job.Key, r.run, r.group.Name) {
+		st := &step{slot: slot, version: r.job.Version}
+		if st.empty() && !count.IsSurplus(slot.Index) && (r.run == 0 || slot.Index < r.group.Batch.Parallel) {
 			steps = append(steps, st)
 		}
 	}
-	r.place(ctx, unprivileged(r.caller), r.sim, steps)
-	for _, st := range steps {
-		if structs.IsKind(st.err, structs.KindQuota) { // its figures include the simulated instances
-			st.err = errors.New("a quota would be exceeded")
-		}
-		if st.err != nil {
-			r.plan.Unplaced, r.plan.Reason = r.plan.Unplaced+1, cmp.Or(r.plan.Reason, st.err.Error())
-		}
+	r.place(ctx, r.caller, r.sim, steps)
+	needed := r.group.Update.Canary
+	if r.group.Budget.MaxUnavailable.N == 0 {
+		needed = max(needed, 1)
 	}
-	if !r.caller.IsAdmin() {
-		return
-	}
-	rd := r.sim.State()
 	for _, st := range steps {
-		if ins := instances.GetInstance(rd, jobs.GetSlot(rd, r.job.Key, st.ref()).InstanceID); ins != nil {
-			if r.plan.Hosts == nil {
-				r.plan.Hosts = map[string]int{}
-			}
-			r.plan.Hosts[ins.Host]++
+		switch {
+		case st.err == nil:
+		case r.run == 0 && st.slot.Index >= count.Slots+needed:
+			r.plan.Extra = max(0, r.plan.Extra-1)
+		default:
+			r.refuse(st.err)
 		}
 	}
 }
 
-// replace gives slots new instances, one after the other from the highest index.
-func (r *rehearsal) replace(ctx context.Context, slots []*jobs.Slot) error {
-	slices.SortFunc(slots, func(a, b *jobs.Slot) int { return b.Index - a.Index })
-	for _, old := range slots {
-		empty, err := vacated(ctx, r.sim, old)
-		if err := cmp.Or(err, ctx.Err()); err != nil {
-			return err
+// change resizes, rebuilds and replaces slots, one after the other from the highest index.
+func (r *rehearsal) change(ctx context.Context) {
+	counts := [...]*int{jobs.Resize: &r.plan.Resize, jobs.Rebuild: &r.plan.Rebuild}
+	for class := jobs.Resize; class <= jobs.Replace; class++ {
+		for _, slot := range slices.Backward(r.group.changed[class]) {
+			task, err := r.try(ctx, slot, r.job.Version, tasks[class], r.group.Update.Allow == jobs.Replace)
+			switch {
+			case ctx.Err() != nil:
+				return
+			case err != nil:
+				r.refuse(err)
+			case task != tasks[class]:
+				*counts[class]--
+				r.plan.Replace++
+				r.group.lose(slot, "local disks are lost (replace, because a %s is not possible)", class)
+			}
 		}
-		r.fill(ctx, empty)
 	}
-	return nil
+}
+
+func (r *rehearsal) refuse(err error) {
+	if structs.IsKind(err, structs.KindQuota) { // its figures include the simulated instances
+		err = errors.New("a quota would be exceeded")
+	}
+	r.plan.Unplaced++
+	r.plan.Reason = cmp.Or(r.plan.Reason, err.Error())
+}
+
+// countHosts notes the hosts of the instances that the rehearsal has placed since a state.
+func (r *rehearsal) countHosts(before state.Reader) {
+	rd := r.sim.State()
+	for slot := range jobs.GroupSlots(rd, r.job.Key, r.run, r.group.Name) {
+		old, ins := instances.GetInstance(before, slot.InstanceID), instances.GetInstance(rd, slot.InstanceID)
+		if ins == nil || (old != nil && old.Generation == ins.Generation) {
+			continue
+		}
+		if r.plan.Hosts == nil {
+			r.plan.Hosts = map[string]int{}
+		}
+		r.plan.Hosts[ins.Host]++
+	}
 }

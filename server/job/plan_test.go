@@ -3,6 +3,7 @@ package job
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -100,5 +101,29 @@ func TestCheckIndexPinsTheJobAndItsImage(t *testing.T) {
 		c.crash(c.instance(0))
 		c.pass(time.Minute)
 		require.NoError(t, run(index), "a repair is no change of the job")
+	})
+}
+
+func TestPlanAgreesWithTheRun(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(2, "1", "1")
+		g := &spec.Groups[0]
+		g.Spreads = []api.SpreadSpec{{Attribute: "host", Max: 1}}
+		c.settle(spec)
+		g.Image, g.Update.Canary = "next", 1
+		require.False(t, c.plan(alice, spec).Fits, "a canary needs its extra slot")
+		g.Update.Canary = 0
+		require.True(t, c.plan(alice, spec).Fits)
+		c.settle(spec)
+		c.requireDeployed(2, 2)
+
+		g.Flavor = "m1.large"
+		require.Equal(t, 2, c.plan(alice, spec).Groups[0].Replace, "no host is left for a resize")
+
+		g.Budget, g.Volumes = nil, []api.VolumeSpec{{Name: "a", Size: 1}, {Name: "b", Size: 1}}
+		c.settle(spec)
+		slices.Reverse(g.Volumes)
+		changes := c.plan(alice, spec).Changes
+		require.Equal(t, []string{"none", "none"}, []string{changes[0].Class, changes[1].Class})
 	})
 }

@@ -2,6 +2,7 @@ package job
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -66,6 +67,10 @@ func (s situation) next() step {
 			next.status.Guest = jobs.GuestRunning
 		}
 		return next
+	case s.superseded():
+		next := s.withdraw()
+		next.superseded = true
+		return next
 	case s.Linger:
 		next := s.become(jobs.SlotChanging, "")
 		next.status.Linger = !s.elapsed(markOf("linger", s.Slot, 0), lingerFor)
@@ -110,7 +115,7 @@ func (s situation) release() step {
 		next.action = release
 	}
 	for i := 0; s.job.DeletesVolumes() && i < len(s.Volumes); i++ {
-		switch v := volumes.GetVolume(s.rd, s.Volumes[i].ID); {
+		switch v := s.OwnVolume(s.rd, s.Volumes[i].ID); {
 		case v == nil && !s.Volumes[i].External:
 		case v != nil && v.Status == volumes.Deleting:
 			s.wakeIn(retryPause / 4)
@@ -141,11 +146,18 @@ func (s situation) vacate() step {
 // retire deletes the instance. A guest that has volumes, or that is replaced although it works, may shut down first.
 func (s situation) retire() step {
 	next := s.become(jobs.SlotChanging, "")
-	if op := s.newest(instances.OpDelete); op != nil && op.Status == instances.OpFailed {
-		if instances.GetOrphan(s.rd, s.InstanceID, s.ins.HostID) != nil { // the host refuses every attempt
-			return s.become(jobs.SlotHeld, "its instance could not be deleted, because its guest is newer: have an "+
-				"administrator adopt the orphan")
+	op := s.newest(instances.OpDelete)
+	undeletable := op != nil && op.Status == instances.OpFailed
+	if undeletable && instances.GetOrphan(s.rd, s.InstanceID, s.ins.HostID) != nil { // the host refuses every attempt
+		return s.become(jobs.SlotHeld, "its instance could not be deleted, because its guest is newer: have an "+
+			"administrator adopt the orphan")
+	}
+	if s.Run == 0 && s.Task != jobs.TaskRetire {
+		if _, err := s.guard.check(s.Slot, s.Version, jobs.TaskReplace); err != nil {
+			return s.giveUp(err)
 		}
+	}
+	if undeletable {
 		return s.mend("its instance could not be deleted", next.with(remove))
 	}
 	gentle := len(s.Volumes) > 0 || s.Task == jobs.TaskReplace && s.Repairs == 0
@@ -199,6 +211,8 @@ func (s situation) heldBy() string {
 	case !own && (ins.Task == instances.TaskPoweringOff || ins.VM == instances.VMStopped && s.stoppedByUser()),
 		!own && ins.VM == instances.VMResized && ins.Power != instances.PowerRunning:
 		return wasStopped
+	case ins.Power != instances.PowerRunning && !s.busy() && s.Rival(s.rd) != nil:
+		return jobs.RivalReason(s.Rival(s.rd))
 	case (ins.VM == instances.VMStopped || ins.VM == instances.VMError) && !s.busy() && s.inDoubt():
 		return "its guest may be intact elsewhere: have an administrator look for an orphan, or delete the instance"
 	case ins.VM != instances.VMActive && ins.VM != instances.VMResized && ins.VM != instances.VMStopped &&
@@ -232,17 +246,36 @@ func (s situation) moving() bool {
 func (s situation) run() step {
 	switch ins := s.ins; {
 	case ins.VM == instances.VMError:
-		return s.mend(s.fault(), s.begin(jobs.TaskReplace))
+		return s.mendByReplacement(s.fault())
 	case ins.VM != instances.VMStopped:
 		return s.serve()
 	case (s.Task == jobs.TaskAdjust || s.Task == jobs.TaskUpdate) && s.stoppedByUser():
 		return s.become(jobs.SlotStarting, "").with(start)
 	case s.Restarts >= s.spec.Repair.Restarts:
-		return s.mend("its guest is off, and will be replaced", s.begin(jobs.TaskReplace))
+		if _, err := s.guard.check(s.Slot, s.Version, jobs.TaskReplace); err != nil {
+			return s.mendByStart("its guest is off, and will be started; a replacement would fail: " + reasonOf(err))
+		}
+		return s.mendByReplacement("its guest is off, and will be replaced")
 	}
+	return s.mendByStart("its guest is off, and will be started")
+}
+
+func (s situation) mendByStart(reason string) step {
 	next := s.become(jobs.SlotStarting, "").with(start)
 	next.status.Restarts++
-	return s.mend("its guest is off, and will be started", next)
+	return s.mend(reason, next)
+}
+
+func (s situation) mendByReplacement(reason string) step {
+	next := s.mend(reason, s.begin(jobs.TaskReplace))
+	if next.status.Task != jobs.TaskReplace {
+		return next
+	}
+	if _, err := s.guard.check(s.Slot, s.Version, jobs.TaskReplace); err != nil {
+		next = s.become(jobs.SlotUnhealthy, reason)
+		next.keepGuest(err)
+	}
+	return next
 }
 
 func (s situation) fault() string {
@@ -255,7 +288,7 @@ func (s situation) lost() step {
 	case !s.host.ProvesOff(s.ins):
 		return s.lose("its host is down and not fenced")
 	case s.host.Fence != nil && s.ins.VM != instances.VMActive && !s.busy():
-		return s.mend("its host is fenced, and its instance will be replaced", s.begin(jobs.TaskReplace))
+		return s.mendByReplacement("its host is fenced, and its instance is to be replaced")
 	}
 	return s.lose("its host is down")
 }
@@ -284,6 +317,7 @@ func (s situation) serve() step {
 		return next
 	}
 	next.status.Covered = false
+	s.noteVolumes(&next)
 	if s.Trial && next.status.Task == jobs.NoTask && next.action == noAction && s.proven() {
 		next.status.Trial = false
 	}
@@ -291,6 +325,16 @@ func (s situation) serve() step {
 		next.status.Restarts, next.status.Repairs = 0, 0
 	}
 	return next
+}
+
+// noteVolumes gives an available slot a reason if its guest lacks a volume that no correction can bring back.
+func (s situation) noteVolumes(next *step) {
+	if len(s.Volumes) > 0 { // changes of volumes do not wake a job
+		s.wakeIn(maxRefusal)
+	}
+	if name := missingVolume(s.rd, s.Slot, s.spec); name != "" {
+		next.status.Reason = fmt.Sprintf(volumeIsMissing, name)
+	}
 }
 
 // proven reports whether an available guest has shown that it works with its version. One that was changed
@@ -342,7 +386,8 @@ func (s situation) mend(reason string, repair step) step {
 		delay *= 2
 	}
 	next := s.become(jobs.SlotUnhealthy, reason)
-	if next.status == s.Status && s.elapsed(markOf("broken", s.Slot, uint64(s.Repairs)), min(delay, r.MaxDelay)) &&
+	recorded := s.State == jobs.SlotUnhealthy && s.Guest == jobs.GuestOff
+	if recorded && s.elapsed(markOf("broken", s.Slot, uint64(s.Repairs)), min(delay, r.MaxDelay)) &&
 		!s.hostIs(instances.HostSuspect) {
 		return repair
 	}

@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 )
 
 // tasks has the task that makes a change of each class.
@@ -29,6 +33,8 @@ type rollout struct {
 	gated bool
 	room  int
 	acted bool
+	// trials is how many more available slots may be changed in service before these have passed their checks.
+	trials int
 	// forbidden says why a slot cannot follow a revert, or has drifted too far since the submission.
 	forbidden string
 }
@@ -38,7 +44,8 @@ type member struct {
 	*step
 	outdated bool
 	update   *jobs.Change // to the job's version; nil if it has that, or no instance
-	errand   *jobs.Change // for a wish or a drain, or nil
+	errand   *jobs.Change // for a wish, or nil
+	move     *jobs.Change // for a drain, or nil
 }
 
 // empty reports whether the slot needs an instance.
@@ -53,30 +60,40 @@ func (st *step) stuck() bool {
 }
 
 // underway reports whether the slot is on its way back into service.
-func (st *step) underway() bool {
-	return st.status.State == jobs.SlotPending || st.status.State == jobs.SlotStarting ||
-		st.status.State == jobs.SlotChanging
+func (st *step) underway() bool { return isUnderway(st.status.State) }
+
+func isUnderway(s jobs.SlotState) bool {
+	return s == jobs.SlotPending || s == jobs.SlotStarting || s == jobs.SlotChanging
 }
 
-// ration lets a rationed repair begin, or else only records that the slot is unhealthy.
-func (st *step) ration(allowed bool) {
-	if st.rationed && !allowed {
-		st.status = st.slot.Status
-		st.status.State = jobs.SlotUnhealthy
-	}
-}
-
-// fill lets a slot without an instance get one of a version, unless one of its volumes is missing.
-func (v *view) fill(st *step, version uint64) {
-	for _, spec := range jobs.GetVersion(v.rd, v.job.Key, version).Group(st.slot.Group).Volumes {
-		if st.slot.Volume(spec.Name) != "" && volumeOf(v.rd, st.slot, spec.Name) == nil {
-			st.status.State = jobs.SlotBlocked
-			st.status.Reason = fmt.Sprintf("its volume %s is missing: `kilonova job restart -new-volumes` makes an "+
-				"empty one", spec.Name)
-			return
+// ration lets a rationed repair begin if it is allowed and possible, and reports that. Otherwise it only records
+// that the slot is unhealthy.
+func (v *view) ration(st *step, allowed bool) bool {
+	var err error
+	if allowed {
+		if _, err = v.guard.check(st.slot, st.slot.Version, st.status.Task); err == nil {
+			return true
 		}
 	}
-	st.action, st.version = create, version
+	st.status = st.slot.Status
+	st.status.State, st.status.Reason = jobs.SlotUnhealthy, st.slot.Health.Failure
+	if err != nil {
+		st.keepGuest(err)
+	}
+	return false
+}
+
+// fill lets a slot without an instance get one of a version, unless one of its volumes is missing, or it may
+// have a guest already.
+func (v *view) fill(st *step, version uint64) {
+	g := jobs.GetVersion(v.rd, v.job.Key, version).Group(st.slot.Group)
+	if name := missingVolume(v.rd, st.slot, g); name != "" {
+		st.status.State, st.status.Reason = jobs.SlotBlocked, fmt.Sprintf(volumeIsMissing, name)
+	} else if o := st.slot.Rival(v.rd); o != nil {
+		st.status.State, st.status.Reason = jobs.SlotBlocked, jobs.RivalReason(o)
+	} else {
+		st.action, st.version = create, version
+	}
 }
 
 // follows reports whether the slots are to get the job's version. That outlasts a success, because a larger
@@ -92,6 +109,11 @@ func (o *rollout) deploying() bool {
 
 func (o *rollout) regular(m member) bool { return m.slot.Index < o.count.Slots }
 
+// surplus reports whether a slot goes when the deployment succeeds. It keeps its version until then.
+func (o *rollout) surplus(m member) bool { return o.count.IsSurplus(m.slot.Index) }
+
+func (o *rollout) frozen() bool { return slices.Contains(o.deployment.Frozen, o.group.Name) }
+
 func (o *rollout) decide(steps []*step) progress {
 	o.survey(steps)
 	want := o.extras()
@@ -103,10 +125,17 @@ func (o *rollout) decide(steps []*step) progress {
 	if o.gated {
 		o.room = o.group.Update.Canary - max(0, want-o.count.Extra)
 	}
-	repairs := max(1, o.group.Budget.MaxUnavailable.Of(o.count.Slots))
+	if o.gated && o.frozen() {
+		o.room = 0
+	}
+	repairs := max(1, o.group.Budget.MaxUnavailable.Of(o.count.Target()))
+	o.trials = repairs
 	for _, m := range o.members {
 		if !m.outdated {
 			o.room--
+		}
+		if !m.outdated && m.slot.Trial && !m.stuck() {
+			o.trials--
 		}
 		if m.slot.Repairs > 0 && m.underway() && !m.rationed {
 			repairs--
@@ -114,15 +143,18 @@ func (o *rollout) decide(steps []*step) progress {
 	}
 	slices.SortStableFunc(o.members, o.order)
 	for _, m := range o.members {
-		if m.ration(repairs > 0); m.rationed {
+		if m.rationed && o.ration(m.step, repairs > 0) {
 			repairs--
 		}
 		switch {
 		case m.empty():
 			o.fillSlot(m)
 		case m.status.State != m.slot.State && m.slot.State != jobs.SlotBlocked: // the next turn knows more
-		case !o.change(m, m.update):
-			o.change(m, m.errand)
+		case m.superseded || m.withdraws:
+		case o.change(m, m.update):
+		case o.change(m, m.errand):
+		default:
+			o.change(m, m.move)
 		}
 	}
 	return o.progress()
@@ -156,22 +188,50 @@ func (o *rollout) survey(steps []*step) {
 			continue
 		}
 		m := member{step: st, outdated: slot.Version != o.version.Number, errand: o.errand(slot)}
-		if m.outdated && slot.InstanceID != "" && o.follows() {
-			if d := changeOf(o.rd, o.job, slot, o.group, o.misplaced()); d != nil && d.class() > o.group.Update.Allow {
-				o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), d.class(),
-					o.group.Update.Allow)
-			} else if d != nil {
-				m.update = o.changeFor(slot, o.version.Number, d.class())
-				m.update.Trial = m.update.Task != jobs.NoTask || slot.Task == jobs.TaskReplace ||
-					!slices.Equal(slot.Spec(o.rd).Checks, o.group.Checks)
-				changes = changes || m.update.Task != jobs.NoTask && o.regular(m)
+		if slot.Task == jobs.NoTask && o.leaving(slot) {
+			m.move = o.changeFor(slot, slot.Version, jobs.NoChange)
+			m.move.Task, m.move.Wish = jobs.TaskMove, jobs.NoWish
+		}
+		if m.outdated && slot.Version > 0 && o.follows() {
+			if !o.surplus(m) {
+				m.update = o.updateFor(slot)
 			}
+			changes = changes || (o.regular(m) && o.changes(m))
 		}
 		o.members = append(o.members, m)
 	}
-	d := o.deployment
-	o.gated = changes && o.group.Update.Canary > 0 && !d.Reverts && !d.Stable &&
-		!slices.Contains(d.Promoted, o.group.Name)
+	o.gated = (changes || o.frozen()) && o.deployment.Gates(o.group)
+}
+
+// updateFor returns the change that gives a slot the job's version, or nil if it has no instance or may not change.
+func (o *rollout) updateFor(slot *jobs.Slot) *jobs.Change {
+	d := changeOf(o.rd, o.job, slot, o.group, o.misplaced())
+	if d == nil {
+		return nil
+	}
+	class := d.class()
+	if o.deployment.Reverts {
+		class = o.revertClass(slot, d)
+	}
+	if class > o.group.Update.Allow {
+		o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), class, o.group.Update.Allow)
+		return nil
+	}
+	c := o.changeFor(slot, o.version.Number, class)
+	c.Trial = c.Task != jobs.NoTask || slot.Task == jobs.TaskReplace ||
+		!slices.Equal(slot.Spec(o.rd).Checks, o.group.Checks)
+	return c
+}
+
+// changes reports whether the job's version gives a slot another guest than its own version does. A slot between
+// two instances counts too, or a repair would take the place of a promotion.
+func (o *rollout) changes(m member) bool {
+	if m.update != nil && m.slot.Task != jobs.TaskReplace {
+		return m.update.Task != jobs.NoTask
+	}
+	was := m.slot.Spec(o.rd)
+	return !reflect.DeepEqual(was.Template, o.group.Template) || !reflect.DeepEqual(was.Networks, o.group.Networks) ||
+		!slices.Equal(was.Volumes, o.group.Volumes)
 }
 
 func (o *rollout) misplaced() map[int]bool {
@@ -189,9 +249,9 @@ func (o *rollout) changeFor(slot *jobs.Slot, version uint64, class jobs.Class) *
 	return c
 }
 
-// errand returns the change that a user or a drain wants for a slot, or nil.
+// errand returns the change that a user wants for a slot, or nil.
 func (o *rollout) errand(slot *jobs.Slot) *jobs.Change {
-	if slot.InstanceID == "" || slot.Task != jobs.NoTask || slot.Wish == jobs.NoWish && slot.Leave == "" {
+	if slot.InstanceID == "" || slot.Task != jobs.NoTask || slot.Wish == jobs.NoWish {
 		return nil
 	}
 	c := o.changeFor(slot, slot.Version, jobs.NoChange)
@@ -207,15 +267,10 @@ func (o *rollout) errand(slot *jobs.Slot) *jobs.Change {
 		c.Task, c.Wish = jobs.TaskReplace, slot.Wish
 	case slot.Wish == jobs.WishReboot:
 		c.Task, c.Wish = jobs.TaskReboot, slot.Wish
-	case slot.Wish == jobs.WishCorrection && d.class() <= o.group.Update.Allow:
+	case d.class() <= o.group.Update.Allow:
 		return o.changeFor(slot, slot.Version, d.class())
-	case slot.Wish == jobs.WishCorrection: // it has drifted further since the submission
-	case o.leaving(slot):
-		c.Task, c.Wish = jobs.TaskMove, jobs.NoWish
-	default:
-		return nil
 	}
-	return c
+	return c // without a task if it has drifted further since the submission
 }
 
 // extras returns the number of extra slots that the group needs: for surge, canaries, and cover.
@@ -234,7 +289,7 @@ func (o *rollout) extras() int {
 		if !o.regular(m) || m.stuck() {
 			continue
 		}
-		if m.slot.State == jobs.SlotAvailable {
+		if m.slot.State == jobs.SlotAvailable && !o.surplus(m) {
 			available++
 		}
 		disrupts := m.update != nil && m.update.Task >= jobs.TaskMove
@@ -242,22 +297,22 @@ func (o *rollout) extras() int {
 		switch {
 		case disrupts && o.deploying():
 			updates++
-		case m.errand != nil && m.errand.Task == jobs.TaskMove:
-			moves++
 		case m.errand != nil && m.errand.Task > jobs.TaskMove:
 			errands++
+		case m.move != nil:
+			moves++
 		}
 	}
 	if o.gated && updates > 0 {
 		updates = o.group.Update.Canary
 	}
-	if available > o.group.Budget.Floor(o.count.Slots) {
+	if available > o.group.Budget.Floor(o.count.Target()) {
 		moves = 0
 	}
 	if covered > o.count.Extra && o.mostHostsLost() {
 		covered = o.count.Extra
 	}
-	most := o.group.Budget.MaxSurge.Of(o.count.Slots)
+	most := o.group.Budget.MaxSurge.Of(o.count.Target())
 	surge := min(most, max(updates, errands, moves))
 	if underway { // they go last
 		surge = max(surge, min(most, o.count.Extra-covered-coveredExtras))
@@ -276,9 +331,11 @@ func (o *rollout) fillSlot(m member) {
 	switch {
 	case m.slot.Version == 0 && o.waits != "" && o.regular(m) && (o.deployment.Active() || !fallsBack):
 		m.status.State, m.status.Reason = jobs.SlotPending, o.waits
+	case m.slot.Version == 0 && o.surplus(m) && o.deployment.Active():
+		m.status.State, m.status.Reason = jobs.SlotPending, "it goes when the deployment has succeeded"
 	case !m.outdated:
 		o.fill(m.step, o.version.Number)
-	case o.deploying() && o.room > 0:
+	case o.deploying() && o.room > 0 && !o.surplus(m):
 		o.room--
 		o.fill(m.step, o.version.Number)
 	case m.slot.Version > 0:
@@ -299,8 +356,20 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 		m.slot.Task == jobs.TaskMove || m.slot.Task == jobs.TaskReboot) {
 		return false
 	}
-	if c.Task >= jobs.TaskMove && !o.budgets.Take(m.slot) {
+	// A change in service takes no budget, but its guest may fail its checks.
+	risky := c.Trial && c.Task < jobs.TaskMove && len(o.group.Checks) > 0 && m.slot.State == jobs.SlotAvailable
+	if (risky && o.trials <= 0) || (c.Task >= jobs.TaskMove && !o.budgets.Take(m.slot)) {
 		return false
+	}
+	if err := o.check(m.slot, c); err != nil {
+		if c.Task >= jobs.TaskMove {
+			o.budgets.Return(m.slot)
+		}
+		m.keepGuest(err)
+		return false
+	}
+	if risky {
+		o.trials--
 	}
 	if c == m.update {
 		o.room, c.Trial = o.room-1, c.Trial || o.gated // a canary of an earlier version may need no change
@@ -310,60 +379,21 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 	return true
 }
 
-// progress returns how far the deployment is in the group.
-func (o *rollout) progress() (p progress) {
-	var left, unproven uint64
-	var stuck, slow *jobs.Slot
-	moving, u := o.acted, &o.group.Update
-	for _, m := range o.members {
-		slot := m.slot
-		if m.stuck() {
-			stuck = slot
-		}
-		if !m.outdated && (slot.Trial || slot.State != jobs.SlotAvailable) {
-			unproven++
-		}
-		if slot.State == jobs.SlotBlocked || slow == nil && slot.Reason != "" {
-			slow = slot
-		}
-		if m.outdated && o.regular(m) || slot.Trial && !m.outdated {
-			left++
-		}
-		moving = moving || !m.stuck() && (m.underway() || m.empty() || slot.Trial && !m.outdated)
-		begun := slot.Repairs > 0 || slot.Guest != jobs.GuestOff || slot.State == jobs.SlotUnhealthy ||
-			slot.State == jobs.SlotBlocked && slot.InstanceID != ""
-		if o.deploying() && slot.Trial && !m.outdated && begun && !m.stuck() && slot.State != jobs.SlotAvailable &&
-			o.elapsed(markOf("trial", slot, slot.Version), u.HealthyDeadline) {
-			p.failure = fmt.Sprintf("%s was not available after %s", slot.Name(), brief(u.HealthyDeadline)) + why(slot)
-		}
+// check returns why a slot cannot have a change. It gives the change the task that is possible.
+func (o *rollout) check(slot *jobs.Slot, c *jobs.Change) error {
+	task, err := o.guard.check(slot, c.Slot.Version, c.Task)
+	if err != nil && c.Slot.Version != slot.Version && o.sparesDisks(slot) {
+		task, err = jobs.TaskAdjust, nil // it keeps its flavor, and the rest is reverted
 	}
-	switch {
-	case left == 0:
-		p.done = true
-	case o.waits != "":
-		p.after = true
-	case o.gated && o.room <= 0 && unproven == 0 && !o.acted && !slices.ContainsFunc(o.members, member.begins):
-		p.canaries = true
-	case o.forbidden != "" && !moving:
-		p.stuck = o.forbidden
-	case stuck != nil && !moving:
-		p.stuck = fmt.Sprintf("%s is %s", stuck.Name(), stuck.State) + why(stuck)
-	case o.deploying() && o.elapsed(mark{what: "progress", group: o.group.Name, run: o.version.Number, n: left},
-		u.ProgressDeadline):
-		p.failure = fmt.Sprintf("group %s made no progress for %s", o.group.Name, brief(u.ProgressDeadline))
-		if slow != nil {
-			p.failure += fmt.Sprintf("; %s is %s", slow.Name(), slow.State) + why(slow)
-		}
+	if err != nil {
+		return err
 	}
-	return p
-}
-
-// begins reports whether the slot is about to get its first instance of another version.
-func (m member) begins() bool { return m.empty() && m.version != m.slot.Version }
-
-func why(slot *jobs.Slot) string {
-	if slot.Reason == "" {
-		return ""
+	c.Task = task
+	h, needs := instances.GetHost(o.rd, instances.GetInstance(o.rd, slot.InstanceID).HostID), o.group.NeedsOfHost()
+	newNeeds := c.Slot.Version != slot.Version && needs != "" && slot.Spec(o.rd).NeedsOfHost() == ""
+	if newNeeds && max(task, slot.Task) < jobs.TaskReplace && h != nil && h.Format < fsm.FormatJobs {
+		o.wakeIn(maxRefusal) // the upgrade of a host does not wake a job
+		return conflict("%s", scheduler.TooOld+needs)
 	}
-	return ": " + slot.Reason
+	return nil
 }

@@ -52,7 +52,11 @@ func Changes(old, v *jobs.Version) []api.JobChange {
 		if c.Old == c.New && was != nil {
 			c.Old, c.New = c.Old+meaning(was, key.name), c.New+meaning(is, key.name)
 		}
-		if c.Class = classOf(key.name).String(); c.Old != c.New {
+		c.Class = classOf(key.name).String()
+		if strings.HasPrefix(key.name, "volume ") && strings.HasSuffix(key.name, `"`) && c.Old != "" && c.New != "" {
+			c.Class = jobs.NoChange.String() // a slot finds its volumes by their names, in any order
+		}
+		if c.Old != c.New {
 			changes = append(changes, c)
 		}
 	}

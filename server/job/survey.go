@@ -2,7 +2,9 @@ package job
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -21,6 +23,7 @@ type survey struct {
 	worst                 *difference
 	drifted               []instances.SlotRef
 	needs                 demand
+	losses                []string             // what slots lose that the changes of the file do not show
 	defaultType           structs.VolumeTypeID // of the project
 }
 
@@ -42,11 +45,12 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 	}
 	slots, broken, disruptions := map[int]*jobs.Slot{}, misplaced(rd, j.Key, g), 0
 	for slot := range jobs.GroupSlots(rd, j.Key, 0, g.Name) {
-		if slots[slot.Index] = slot; slot.Index >= count.Slots+count.Extra && slot.InstanceID != "" {
+		slots[slot.Index] = slot
+		if (slot.Index >= count.Slots+count.Extra || count.IsSurplus(slot.Index)) && slot.InstanceID != "" {
 			s.remove++
 		}
 	}
-	for i := range count.Slots {
+	for i := range count.Target() {
 		slot := cmp.Or(slots[i], &jobs.Slot{})
 		d := changeOf(rd, j, slot, g, broken)
 		if s.need(rd, slot, flavor, true); d == nil {
@@ -60,15 +64,42 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 		if class >= jobs.Resize {
 			disruptions++
 		}
-		if len(Drift(rd, j, slot)) > 0 || broken[i] {
+		drifted := len(Drift(rd, j, slot)) > 0 || broken[i]
+		if drifted {
 			s.drifted = append(s.drifted, slot.Ref())
 		}
+		s.noteLosses(slot, d, drifted)
 	}
-	s.extra = min(disruptions, g.Budget.MaxSurge.Of(count.Slots))
+	s.extra = min(disruptions, g.Budget.MaxSurge.Of(count.Target()))
 	for i := range s.extra {
 		s.need(rd, cmp.Or(slots[count.Slots+i], &jobs.Slot{}), flavor, false)
 	}
 	return s
+}
+
+// maxLosses limits the losses that a plan lists for a group.
+const maxLosses = 100
+
+// noteLosses notes what a change takes from a slot beyond what its attributes in the file say.
+func (s *survey) noteLosses(slot *jobs.Slot, d *difference, drifted bool) {
+	for _, id := range d.extraVolumes {
+		s.lose(slot, "volume %s is detached", id)
+	}
+	for _, id := range d.extraPorts {
+		s.lose(slot, "port %s is detached", id)
+	}
+	if d.class() >= jobs.Rebuild && (drifted || d.shrink) {
+		s.lose(slot, "local disks are lost (%s for %s)", d.class(), strings.Join(d.names, ", "))
+	}
+}
+
+func (s *survey) lose(slot *jobs.Slot, format string, args ...any) {
+	switch {
+	case len(s.losses) < maxLosses:
+		s.losses = append(s.losses, slot.Name()+": "+fmt.Sprintf(format, args...))
+	case len(s.losses) == maxLosses:
+		s.losses = append(s.losses, "and more")
+	}
 }
 
 // need adds what a slot lacks to the demand.

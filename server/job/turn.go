@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -37,6 +36,15 @@ type pause struct {
 	err    error
 }
 
+// longer returns the pause after a further failure. p may be nil.
+func (p *pause) longer(err error, now time.Time) *pause {
+	length := retryPause
+	if p != nil {
+		length = min(2*p.length, maxRefusal)
+	}
+	return &pause{length, now.Add(length), err}
+}
+
 // turn takes the next steps of a job, and sets the time of its next turn.
 func (k *keeper) turn(ctx context.Context, key jobs.Key) error {
 	rd := k.lead.Stale()
@@ -50,19 +58,21 @@ func (k *keeper) turn(ctx context.Context, key jobs.Key) error {
 	v := &view{rd: rd, job: j, version: jobs.CurrentVersion(rd, j), deployment: jobs.CurrentDeployment(rd, j),
 		resting: instances.AwaitedHost(rd) != nil, now: time.Now(), wall: k.Compute.Time().Time(),
 		before: old.since, since: m.since}
+	v.guard = k.newGuard(ctx, v, old.pauses, m.pauses)
 	d := v.reconcile()
 	steps := m.due(v, old, d.steps)
 	if v.wake > 0 {
 		k.wake(key, v.wake)
 	}
 	if len(steps) == 0 && d.advance == nil && d.launch == nil {
-		return nil
+		return v.guard.failure
 	}
 	k.act(ctx, rd, j, steps)
-	errs := []error{k.record(ctx, key, m, steps)}
+	errs := []error{v.guard.failure, k.record(ctx, key, m, steps)}
 	if d.advance != nil {
 		_, err := jobs.Advance.Propose(ctx, k.lead, d.advance)
 		errs = append(errs, err)
+		k.logDeployment(v.deployment)
 	}
 	if d.launch != nil {
 		_, err := jobs.RunStart.Propose(ctx, k.lead, &jobs.RunRequest{Run: *d.launch})
@@ -77,16 +87,29 @@ func (k *keeper) turn(ctx context.Context, key jobs.Key) error {
 
 func (st *step) mark() mark { return markOf("", st.slot, uint64(st.action)) }
 
+// awaitsSuccessor reports whether the slot of a service is between two instances.
+func (st *step) awaitsSuccessor() bool {
+	s := st.slot
+	if s.State == jobs.SlotPending {
+		return s.Run == 0 && s.Version > 0 && st.action == create
+	}
+	return s.Run == 0 && s.State == jobs.SlotChanging && s.Task == jobs.TaskReplace
+}
+
 // due returns the steps to take in this turn. One whose action pauses only records the refusal.
 func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 	placing, logs := slices.ContainsFunc(all, func(st *step) bool { return st.placing }), 0
-	spreading := map[mark]bool{}
+	spreading, replacing := map[mark]bool{}, slices.ContainsFunc(all, (*step).awaitsSuccessor)
 	for _, st := range all {
 		if p := old.pauses[st.mark()]; p != nil {
 			if m.pauses[st.mark()] = p; p.until.After(v.now) {
 				v.wakeIn(p.until.Sub(v.now))
 				st.status, st.action = st.refused(p.err), noAction
+				st.withdraws = false
 			}
+		}
+		if st.action == create && replacing && st.slot.State == jobs.SlotBlocked {
+			continue // it must not take the room that a deleted guest has left for its successor
 		}
 		if st.action == create && st.slot.Index < evenSlots && st.group(v.rd).Placement.Spreads != nil {
 			group := mark{run: st.slot.Run, group: st.slot.Group}
@@ -101,7 +124,7 @@ func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 		if st.action == create && placing || st.action == collect && logs > maxLogs {
 			continue
 		}
-		if (st.action != noAction || st.status != st.slot.Status) && len(due) < maxTurn {
+		if (st.action != noAction || st.withdraws || st.status != st.slot.Status) && len(due) < maxTurn {
 			due = append(due, st)
 		}
 	}
@@ -117,16 +140,17 @@ func (k *keeper) record(ctx context.Context, key jobs.Key, m memory, steps []*st
 		case st.err == nil:
 			delete(m.pauses, st.mark())
 			u.Vacate, u.Released = u.Vacate || st.action == release, st.action == release
+			u.Withdraw = st.withdraws
 		case structs.IsChanged(st.err):
 			continue
 		default:
-			length := min(max(2*cmp.Or(m.pauses[st.mark()], &pause{}).length, retryPause), maxRefusal)
-			m.pauses[st.mark()], u.Status = &pause{length, time.Now().Add(length), st.err}, st.refused(st.err)
+			m.pauses[st.mark()], u.Status = m.pauses[st.mark()].longer(st.err, time.Now()), st.refused(st.err)
 			if failure == nil && !refusal(st.err) && !errors.Is(st.err, errAwaited) {
 				failure = fmt.Errorf("slot %s: %w", st.slot.Name(), st.err)
 			}
 		}
-		if u.Vacate || u.Status != st.slot.Status {
+		k.logStep(st, u.Status)
+		if u.Vacate || u.Withdraw || u.Status != st.slot.Status {
 			updates = append(updates, u)
 		}
 	}
@@ -145,14 +169,10 @@ func (st *step) refused(err error) jobs.Status {
 		status = st.status
 		status.Task = st.slot.Task
 	}
-	switch {
-	case refusal(err):
-		status.Reason = clip.Middle(err.Error(), maxReason)
-	case structs.IsKind(err, structs.KindInternal): // its text is not for users
-		status.Reason = "an internal error; the leader's log has it"
-	default:
+	if !refusal(err) && !structs.IsKind(err, structs.KindInternal) {
 		return status
 	}
+	status.Reason = reasonOf(err)
 	if !st.aside {
 		status.State, status.Guest = jobs.SlotBlocked, jobs.GuestOff
 	}

@@ -10,13 +10,15 @@ import (
 // The steps of this file compare the instance with the slot's version, and read its operations since the
 // task began. So a new leader continues a task at any point, and repeats nothing.
 
+const awaitsConfirmation = "its instance waits for the confirmation of a resize"
+
 func (s situation) reboot() step {
 	next := s.become(jobs.SlotChanging, "")
 	switch {
 	case s.busy():
 		return next
 	case s.ins.VM == instances.VMResized: // by a user, who has yet to confirm it
-		return s.become(jobs.SlotHeld, "its instance waits for the confirmation of a resize")
+		return s.become(jobs.SlotHeld, awaitsConfirmation)
 	}
 	return next.with(reboot)
 }
@@ -35,30 +37,97 @@ func (s situation) update() (next step, goesOn bool) {
 		return next.with(confirmResize), rebuilds || s.ins.Power != instances.PowerRunning
 	case s.busy():
 		return next, true
-	case d.needs(jobs.Resize) && s.failed(instances.OpResize), s.failed(instances.OpRebuild),
-		resizes && (rebuilds || d.shrink), (resizes || rebuilds) && s.ins.VM == instances.VMError:
+	case d.needs(jobs.Resize) && s.failed(instances.OpResize), s.failed(instances.OpRebuild):
 		return s.replaceInstead()
+	case !resizes && !rebuilds:
+		return next, false
+	}
+	switch task, err := s.guard.check(s.Slot, s.Version, jobs.TaskUpdate); {
+	case err != nil:
+		return s.giveUp(err), s.untouched() || s.awaited()
+	case task == jobs.TaskReplace:
+		return s.begin(task), true
 	case resizes:
 		return next.with(resize), true
-	case rebuilds && s.ins.VM == instances.VMActive && !s.failed(instances.OpStop):
+	case s.ins.VM == instances.VMActive && !s.failed(instances.OpStop):
 		return next.with(stop), true
 	}
-	return next.with(rebuild), rebuilds
+	return next.with(rebuild), true
 }
 
-// replaceInstead follows a resize or rebuild that is not possible.
+// awaited reports whether a deployment must fail if the slot does not get all of its version.
+func (s situation) awaited() bool {
+	return s.deployment.Active() && s.Version == s.version.Number && !s.sparesDisks(s.Slot)
+}
+
+// replaceInstead follows a resize or rebuild that has failed.
 func (s situation) replaceInstead() (next step, goesOn bool) {
-	if s.spec.Update.Allow == jobs.Replace {
-		return s.begin(jobs.TaskReplace).with(rehearse), true
+	if !s.mayReplace(s.Slot, s.Version) {
+		return s.block("its instance cannot be resized or rebuilt, and `allow` forbids a new one"), s.awaited()
 	}
-	return s.become(jobs.SlotBlocked, "its instance cannot be resized or rebuilt, and `allow` forbids a new one"),
-		s.deployment.Active()
+	if _, err := s.guard.check(s.Slot, s.Version, jobs.TaskReplace); err != nil {
+		return s.block("its instance cannot be resized or rebuilt, and a new one would fail: " + reasonOf(err)),
+			s.awaited()
+	}
+	return s.begin(jobs.TaskReplace), true
+}
+
+// untouched reports whether the slot's task can be withdrawn, because it has at most stopped the guest.
+func (s situation) untouched() bool {
+	resized := s.tried(instances.OpResize) != nil && !s.failed(instances.OpResize)
+	return s.Prior != nil && s.Repairs == 0 && !resized && s.ins.VM != instances.VMSoftDeleted &&
+		s.tried(instances.OpRebuild, instances.OpRevertResize, instances.OpDelete) == nil
+}
+
+// superseded reports whether the slot was to lose its guest for a version that has failed or has a successor.
+func (s situation) superseded() bool {
+	return s.untouched() && s.Prior.Version != s.Version &&
+		(s.Version != s.version.Number || s.deployment.Status == jobs.DeploymentFailed)
+}
+
+// giveUp follows a task that has begun, and that the guard refuses to continue.
+func (s situation) giveUp(err error) step {
+	switch {
+	case s.untouched():
+		return s.withdraw()
+	case s.busy():
+		return s.become(jobs.SlotChanging, "")
+	case s.Repairs > 0 && s.Task == jobs.TaskReplace:
+		return s.resume(s.begin(jobs.NoTask))
+	}
+	next := s.block("")
+	next.keepGuest(err)
+	return next
+}
+
+// withdraw takes the slot back into service as it was before its task.
+func (s situation) withdraw() step {
+	next := s.become(jobs.SlotChanging, "")
+	if s.busy() {
+		return next
+	}
+	next.withdraws = true
+	return s.resume(next)
+}
+
+// block records that the slot's task cannot go on. Its guest runs meanwhile.
+func (s situation) block(reason string) step { return s.resume(s.become(jobs.SlotBlocked, reason)) }
+
+// resume adds to a step the start of a guest that the slot's task has stopped.
+func (s situation) resume(next step) step {
+	if s.ins.VM == instances.VMStopped && s.stoppedByUser() {
+		next.action = start
+	}
+	return next
 }
 
 // finish adds to the step of a running guest what its task has left to do in place, or else ends the task.
 func (s situation) finish(next *step) {
 	if s.ins.VM == instances.VMResized && s.Task == jobs.TaskUpdate && !s.busy() && s.State == jobs.SlotAvailable {
 		next.action, next.aside = confirmResize, true
+	}
+	if s.ins.VM == instances.VMResized && s.Task == jobs.TaskAdjust && !s.busy() {
+		next.status.Reason = awaitsConfirmation
 	}
 	if s.busy() || s.ins.VM != instances.VMActive {
 		return
@@ -78,6 +147,14 @@ func (s situation) finish(next *step) {
 		d.note("floating_ip", compare(s.rd, s.job, s.Slot, s.ins, s.spec).has("floating_ip"))
 	default:
 		d.compareFloatingIPs(s.rd, s.job, s.Slot, s.spec)
+	}
+	if len(d.release) > 0 && s.KeepsFloatingIPs(s.rd) {
+		d.release = nil
+		d.drop("floating_ip", len(d.allocate) == 0)
+	}
+	if s.reverting() {
+		d.extraPorts, d.extraVolumes = nil, nil
+		d.drop("attachments", len(d.attach) == 0)
 	}
 	if !d.needs(jobs.InPlace) {
 		next.status.Task = jobs.NoTask

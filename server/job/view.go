@@ -1,6 +1,7 @@
 package job
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -20,13 +21,14 @@ type mark struct {
 func markOf(what string, s *jobs.Slot, n uint64) mark { return mark{what, s.Run, s.Group, s.Index, n} }
 
 // view is a job at one moment. Its methods decide what follows from the state and from the ages of
-// conditions. They read no clock, and change nothing but the ages.
+// conditions, and ask the guard before a guest is taken away. They read no clock, and change nothing but the ages.
 type view struct {
 	rd         state.Reader
 	job        *jobs.Job
 	version    *jobs.Version
 	deployment *jobs.Deployment // nil for a batch job
 	resting    bool             // after a restore, a host may have a newer guest of any slot
+	guard      *guard
 
 	now, wall time.Time // by the leader's monotonic clock, and by that of users
 	// before and since have the beginnings of the conditions that the last turn and this one have found.
@@ -69,9 +71,8 @@ const (
 	resize
 	confirmResize
 	revertResize
-	rehearse // checks that a new instance would fit
-	adjust   // makes the changes in place
-	collect  // reads the console
+	adjust  // makes the changes in place
+	collect // reads the console
 	remove
 	release // deletes volumes and external ports
 )
@@ -88,6 +89,10 @@ type step struct {
 	aside bool
 	// rationed marks a repair of which a group has only a few at a time.
 	rationed bool
+	// withdraws says that the slot goes back to its Prior, instead of getting the status.
+	withdraws bool
+	// superseded says that the slot takes no further change until its present one is withdrawn.
+	superseded bool
 	// placing says that its instance waits for a host, so the state does not show how much room is left.
 	placing bool
 
@@ -122,8 +127,9 @@ func (v *view) reconcile() (d decisions) {
 		v.wakeIn(retryPause)
 	case v.job.Goal != jobs.Running:
 	case v.version.Batch:
+		idle := !slices.ContainsFunc(d.steps, func(st *step) bool { return st.slot.InstanceID != "" })
 		for run := range jobs.Runs(v.rd, v.job.Key) {
-			v.execute(run, func(group string) []*step { return groups[groupKey{run.Number, group}] })
+			v.execute(run, idle, func(group string) []*step { return groups[groupKey{run.Number, group}] })
 		}
 		d.launch = v.launch()
 	default:

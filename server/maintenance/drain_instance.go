@@ -76,6 +76,7 @@ func (t *turn) moveEnded(k *task) bool {
 		return false
 	case op.Status == instances.OpSucceeded && op.Kind == instances.OpLiveMigrate:
 		k.Moved = moves.Live
+	case op.Status == instances.OpSucceeded && op.Kind == instances.OpStop:
 	case op.Status == instances.OpSucceeded:
 		k.Moved = moves.Cold
 	case t.refusedLive(op):
@@ -144,6 +145,9 @@ func (t *turn) takeBudget(k *task, slot *jobs.Slot) {
 		k.slot = slot
 	}
 	k.ready = k.slot != nil || t.overdue
+	if slot.Run > 0 && k.ins.VM != instances.VMStopped {
+		k.kind = instances.OpStop // after a cold move, its guest would do its work a second time
+	}
 }
 
 // groupMoves reports whether a member of the instance's server group is on its way to another host. It

@@ -85,7 +85,7 @@ func copyGiB(ins *instances.Instance, kind instances.OperationKind) int64 {
 // failure describes an operation of a move that has not succeeded.
 func failure(op *instances.Operation) string {
 	name := map[instances.OperationKind]string{instances.OpLiveMigrate: "live migration",
-		instances.OpMigrate: "migration", instances.OpConfirmResize: "confirmation"}[op.Kind]
+		instances.OpMigrate: "migration", instances.OpConfirmResize: "confirmation", instances.OpStop: "stop"}[op.Kind]
 	cause := op.Error
 	if i := slices.IndexFunc(op.History, func(r instances.StepRecord) bool { return r.Error != "" }); i >= 0 &&
 		len(op.AvoidHosts) > 0 { // the last error only says that no host was left

@@ -24,7 +24,7 @@ func (s *service) jobRoutes() []httpapi.Route {
 	routes := []httpapi.Route{
 		{Method: get, Path: "/jobs", Rule: httpapi.ReaderOrAdmin("kilonova:jobs:list"), Query: jobsQuery,
 			Handler: listJobs},
-		{Method: get, Path: "/jobs/{name}", Rule: show, Query: showQuery, Handler: showJob},
+		{Method: get, Path: "/jobs/{name}", Rule: show, Query: showQuery, Handler: s.showWithWarnings},
 		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: listQuery, Handler: listSlots},
 		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: noQuery, Handler: s.slotLog},
 		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: listQuery, Handler: listVersions},
@@ -156,6 +156,18 @@ func jobOfPath(r *httpapi.Request) (state.Reader, *jobs.Job, error) {
 	}
 	j, err := job.Find(st, r.Caller, r.Vars["name"])
 	return st, j, err
+}
+
+func (s *service) showWithWarnings(r *httpapi.Request) (any, error) {
+	st, j, err := jobOfPath(r)
+	if err != nil {
+		return nil, err
+	}
+	v := viewWholeJob(st, j)
+	if !httpapi.WantsStale(r.Request) { // the checks need a leader
+		v.Warnings = s.opts.Jobs.Warnings(r.Context(), st, j)
+	}
+	return v, nil
 }
 
 func showJob(r *httpapi.Request) (any, error) {

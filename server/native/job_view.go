@@ -43,7 +43,7 @@ func viewWholeJob(st state.Reader, j *jobs.Job) *api.Job {
 		if version.Batch {
 			c.Slots = g.Count
 		}
-		v.Groups = append(v.Groups, api.JobGroup{Name: g.Name, Count: c.Slots, Extra: c.Extra,
+		v.Groups = append(v.Groups, api.JobGroup{Name: g.Name, Count: c.Target(), Extra: c.Extra,
 			Available: available[g.Name], Flavor: named.Flavor, FlavorID: string(g.Template.FlavorID),
 			Image: named.Image, ImageID: string(g.Template.ImageID)})
 	}

@@ -37,6 +37,10 @@ func listOrphans(r *httpapi.Request) (any, error) {
 				ports = append(ports, string(p.ID)+"="+p.MAC)
 			}
 			v.Ports = strings.Join(ports, ",")
+			if slot := g.Origin.Slot; slot != nil {
+				v.Job, v.Slot = slot.Job, slot.Name
+				v.Version = slot.Version
+			}
 		}
 		out = append(out, v)
 	}

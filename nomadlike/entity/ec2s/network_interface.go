@@ -3,6 +3,7 @@ package ec2s
 import (
 	"cmp"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -29,6 +30,11 @@ var InterfaceChange = fsm.RegisterOnce(521, "ec2-interface",
 			return fsm.None{}, notFound("InvalidNetworkInterfaceID.NotFound", "eni", string(r.ID))
 		case (r.OfInstance != nil || r.Order != nil) && InstanceOf(tx, old) == nil:
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "The network interface is not attached.")
+		}
+		if r.OfInstance != nil && *r.OfInstance {
+			if err := jobs.MayGoWithInstance(tx, structs.InstanceID(old.DeviceID), string(old.ID)); err != nil {
+				return fsm.None{}, err
+			}
 		}
 		p := old.Copy()
 		p.Description = cmp.Or(r.Description, p.Description)

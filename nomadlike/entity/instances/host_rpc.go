@@ -83,6 +83,8 @@ type Work struct {
 	// UserName and ProjectName are those of the instance's owner, or "" if the state lacks them.
 	UserName    string `codec:"un,omitempty"`
 	ProjectName string `codec:"pn,omitempty"`
+	// Slot is nil unless the instance belongs to a job.
+	Slot *GuestSlot `codec:"slot,omitempty"`
 }
 
 // Interface connects an instance to a network through a port.
@@ -169,24 +171,8 @@ type Guest struct {
 	// Hardware is what the guest has of its host, which may be nothing. It is nil if the host does not
 	// know that.
 	Hardware *hardware.Assignment `codec:"hw,omitempty" since:"10,drop"`
-	// Origin is set for an orphan, if its host has a record of it.
+	// Origin is set for an orphan, and for a guest whose slot Contradicts the state, if its host has a record.
 	Origin *GuestOrigin `codec:"o,omitempty" since:"10,drop"`
-}
-
-// GuestOrigin is what a host keeps of a guest's instance, for a cluster that has lost the instance.
-type GuestOrigin struct {
-	Name      string            `codec:"n"`
-	ProjectID structs.ProjectID `codec:"p"`
-	UserID    structs.UserID    `codec:"u"`
-	FlavorID  structs.FlavorID  `codec:"f"`
-	Flavor    string            `codec:"fn"` // its name
-	Ports     []GuestPort       `codec:"ports,omitempty"`
-}
-
-// GuestPort is a port in a GuestOrigin.
-type GuestPort struct {
-	ID  structs.PortID `codec:"id"`
-	MAC string         `codec:"m"`
 }
 
 // HostReconcileRequest asks what should be on a host, given what is.
@@ -196,6 +182,8 @@ type HostReconcileRequest struct {
 	Guests []Guest        `codec:"g"`
 	// Brief leaves the instances out of the answer whose guests are as the state says: see Guest.Matches.
 	Brief bool `codec:"b,omitempty"`
+	// Arrivals has the guests that live migrations may yet bring. The hypervisor does not list them.
+	Arrivals []Arrival `codec:"arr,omitempty"`
 }
 
 // Matches reports whether the guest of an idle instance needs neither work nor a report of its power.

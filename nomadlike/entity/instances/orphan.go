@@ -55,7 +55,8 @@ type OrphanAdoptRequest struct {
 
 var orphanTable = state.NewTable("orphans",
 	func(v *Orphan) []string { return []string{string(v.Guest.InstanceID), string(v.HostID)} },
-	state.NewIndex("host", func(v *Orphan, keys *state.Keys) { keys.Add(string(v.HostID)) }))
+	state.NewIndex("host", func(v *Orphan, keys *state.Keys) { keys.Add(string(v.HostID)) }),
+	state.NewIndex("held", addHeldKeys))
 
 // GetOrphan returns an orphan, or nil.
 func GetOrphan(r state.Reader, id structs.InstanceID, host structs.HostID) *Orphan {
@@ -85,6 +86,13 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	}
 	if !settings.Reached(r, fsm.FormatCertificates) {
 		g.Hardware, g.Origin = nil, nil // the log cannot carry them yet
+	}
+	if !settings.Reached(r, fsm.FormatOwners) && g.Origin != nil {
+		g.Origin = new(*g.Origin)
+		g.Origin.Volumes, g.Origin.Slot = nil, nil // nor these
+	}
+	if settings.Reached(r, fsm.FormatOwners) && g.Origin == nil && old != nil {
+		g.Origin = old.Guest.Origin // the first report of a restarted client has none
 	}
 	o := &Orphan{HostID: host, Guest: g, LeftByMove: leftByMove}
 	if old != nil {

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -69,6 +70,13 @@ var Advance = fsm.Register(383, "job-advance", func(tx *state.Txn, r *AdvanceReq
 
 func (c *Change) apply(tx *state.Txn, s *Slot) {
 	before := s.Spec(tx)
+	switch {
+	case !keepsGuests(tx) || s.Task == TaskReplace: // a replacement that goes on keeps its Prior
+	case c.Task >= TaskUpdate:
+		s.Prior = &Prior{Version: s.Version, Task: s.Task, Since: s.Since, Wish: s.Wish, Trial: s.Trial}
+	default:
+		s.Prior = nil
+	}
 	s.Version, s.Task, s.Trial = c.Slot.Version, max(s.Task, c.Task), s.Trial || c.Trial
 	if !slices.Equal(before.Checks, s.Spec(tx).Checks) { // it keeps its state until the first verdict
 		s.Health = Health{Boot: s.Health.Boot + 1}
@@ -87,6 +95,27 @@ func (c *Change) apply(tx *state.Txn, s *Slot) {
 		s.Restarts, s.Repairs = 0, 0
 	}
 }
+
+// withdraw undoes the Change of a slot that has a Prior. The leader then finds the state of its guest.
+func (s *Slot) withdraw(r state.Reader) {
+	checks, prior := s.Spec(r).Checks, s.Prior
+	s.Prior = nil
+	s.Version, s.Since = prior.Version, prior.Since
+	s.Wish = max(s.Wish, prior.Wish)
+	s.Status = Status{State: SlotStarting, Task: prior.Task, Trial: prior.Trial, Covered: s.Covered}
+	if !slices.Equal(checks, s.Spec(r).Checks) {
+		s.Health = Health{Boot: s.Health.Boot + 1}
+	}
+}
+
+// wishIsRefused reports whether the slot waits for a replacement that is not possible. A smaller wish then
+// takes its place, instead of waiting with it.
+func (s *Slot) wishIsRefused(r state.Reader) bool {
+	return s.Wish == WishReplacement && s.Task == NoTask && strings.Contains(s.Reason, GuestStays) && keepsGuests(r)
+}
+
+// GuestStays is in the reason of a slot whose change is not possible.
+const GuestStays = "its guest stays, because "
 
 // Serves reports whether a slot counts as available. It also reads what the leader has not noticed yet.
 func (s *Slot) Serves(r state.Reader) bool {
@@ -119,15 +148,23 @@ func (b Budgets) Take(s *Slot) bool {
 	}
 	spare, known := b.spare[s.Group]
 	if !known { // the version of a slot with an instance is kept
-		spare = -NewestWith(b.r, s.Key, s.Group).Group(s.Group).Budget.Floor(b.job.Count(s.Group).Slots)
+		count := b.job.Count(s.Group)
+		spare = -NewestWith(b.r, s.Key, s.Group).Group(s.Group).Budget.Floor(count.Target())
 		for other := range GroupSlots(b.r, s.Key, 0, s.Group) {
-			if other.Serves(b.r) {
+			if other.Serves(b.r) && !count.IsSurplus(other.Index) {
 				spare++
 			}
 		}
 	}
 	b.spare[s.Group] = spare - 1
 	return spare > 0
+}
+
+// Return undoes Take.
+func (b Budgets) Return(s *Slot) {
+	if s.Serves(b.r) {
+		b.spare[s.Group]++
+	}
 }
 
 // Extra returns the number of extra slots that is nearest to want, and counts those that go.
@@ -162,7 +199,7 @@ var Restart = fsm.RegisterOnce(384, "job-restart", func(tx *state.Txn, r *Restar
 					s.State, s.Reason = SlotPending, ""
 				}
 			})
-		case s.InstanceID != "" && s.Wish < r.Wish:
+		case s.InstanceID != "" && s.Wish < r.Wish, r.Wish != NoWish && s.wishIsRefused(tx):
 			s.change(tx, func(s *Slot) { s.Wish = r.Wish })
 		}
 	}

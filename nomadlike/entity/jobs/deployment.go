@@ -33,6 +33,9 @@ type Deployment struct {
 	// Canaries has the groups whose canaries are available, and wait for their promotion.
 	Canaries []string `codec:"canaries,omitempty"`
 	Promoted []string `codec:"promoted,omitempty"`
+	// Frozen has the groups that were scaled down while they had canaries. They get no further ones, and only a
+	// user promotes them.
+	Frozen []string `codec:"frozen,omitempty"`
 	// Stable says that it has succeeded once. A job that was stopped deploys its version again.
 	Stable bool `codec:"stable,omitempty"`
 	// Reverts marks the deployment that follows a failed one. It has no canaries, and is not reverted.
@@ -44,6 +47,11 @@ type Deployment struct {
 // Active reports whether the deployment has not ended. d may be nil.
 func (d *Deployment) Active() bool {
 	return d != nil && (d.Status == DeploymentRunning || d.Status == DeploymentWaiting || d.Status == DeploymentPaused)
+}
+
+// Gates reports whether a change of a group may only reach its canaries.
+func (d *Deployment) Gates(g *Group) bool {
+	return g.Update.Canary > 0 && !d.Reverts && !d.Stable && !slices.Contains(d.Promoted, g.Name)
 }
 
 var deploymentTable = state.NewTable("job_deployments", func(v *Deployment) []string { return v.numbered(v.Version) })
@@ -72,6 +80,27 @@ func cancelDeployment(tx *state.Txn, j *Job, why string) {
 	}
 }
 
+// freezeCanaries keeps a scaling from replacing a promotion: without it, the slots that are left would take
+// the place of the canaries that go, until none has the old version.
+func freezeCanaries(tx *state.Txn, old, j *Job) {
+	for _, g := range CurrentVersion(tx, j).Groups {
+		d := *CurrentDeployment(tx, j)
+		from, to := old.Count(g.Name).Slots, j.Count(g.Name).Slots
+		if to >= from || !d.Gates(&g) || slices.Contains(d.Frozen, g.Name) {
+			continue
+		}
+		var outdated, begun bool
+		for s := range GroupSlots(tx, j.Key, 0, g.Name) {
+			outdated = outdated || (s.Version != 0 && s.Version != j.Version)
+			begun = begun || (s.Version == j.Version && s.Index < from)
+		}
+		if outdated && (begun || to == 0) {
+			d.Frozen = append(slices.Clip(d.Frozen), g.Name)
+			deploymentTable.Put(tx, &d)
+		}
+	}
+}
+
 // Verdict is a new status of a deployment.
 type Verdict struct {
 	Status   DeploymentStatus `codec:"st"`
@@ -96,19 +125,53 @@ func decide(tx *state.Txn, old *Job, v *Verdict, now structs.Time) {
 	}
 	deploymentTable.Put(tx, &d)
 	j.UpdatedAt = now
-	switch version := CurrentVersion(tx, &j); {
+	switch {
 	case reverts:
-		j.Counts, j.CheckIndex = CountsAfter(tx, &j, stable), max(j.CheckIndex+1, tx.Index())
-		addVersion(tx, &j, &Version{Spec: stable.Spec, Source: stable.Source, CopyOf: stable.Number})
+		again := &Version{Spec: stable.Spec, Source: stable.Source, CopyOf: stable.Number}
+		j.Counts, j.CheckIndex = CountsAfter(tx, &j, again), max(j.CheckIndex+1, tx.Index())
+		addVersion(tx, &j, again)
 		next := *CurrentDeployment(tx, &j)
 		next.Reverts = true
 		deploymentTable.Put(tx, &next)
 		putJob(tx, &j)
-	case d.Status == DeploymentSuccessful && len(j.Counts) > len(version.Groups):
-		j.Counts = slices.DeleteFunc(slices.Clone(j.Counts), func(c Count) bool {
-			return version.Group(c.Group) == nil
-		})
-		putJob(tx, &j)
+	case d.Status == DeploymentSuccessful:
+		j.Counts = countsOnSuccess(tx, &j, &d)
+		if !slices.Equal(j.Counts, old.Counts) {
+			putJob(tx, &j)
+		}
+		releaseFloatingIPs(tx, &j, stable)
+	}
+}
+
+// KeepsFloatingIPs reports whether a slot keeps the floating IPs that its version does not name. It does so
+// until that version has succeeded, because a revert could not get the same addresses again.
+func (s *Slot) KeepsFloatingIPs(r state.Reader) bool {
+	d := GetDeployment(r, s.Key, s.Version)
+	return d != nil && !d.Stable && keepsGuests(r)
+}
+
+// releaseFloatingIPs has the leader adjust the slots that may have kept floating IPs of the versions since
+// stable, which may be nil.
+func releaseFloatingIPs(tx *state.Txn, j *Job, stable *Version) {
+	if !keepsGuests(tx) {
+		return
+	}
+	for _, g := range CurrentVersion(tx, j).Groups {
+		dropped := false
+		for v := range Versions(tx, j.Key) {
+			was := v.Group(g.Name)
+			if was == nil || (stable != nil && v.Number < stable.Number) {
+				continue
+			}
+			for i, n := range was.Networks[:min(len(was.Networks), len(g.Networks))] {
+				dropped = dropped || (n.FloatingFrom != "" && n.FloatingFrom != g.Networks[i].FloatingFrom)
+			}
+		}
+		for s := range GroupSlots(tx, j.Key, 0, g.Name) {
+			if dropped && s.InstanceID != "" && s.Task == NoTask && s.State != SlotHeld {
+				s.change(tx, func(s *Slot) { s.Task, s.Since = TaskAdjust, tx.Index() })
+			}
+		}
 	}
 }
 

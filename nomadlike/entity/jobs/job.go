@@ -9,10 +9,12 @@ package jobs
 import (
 	"cmp"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -25,6 +27,10 @@ const (
 
 	maxExtra = 3 * MaxSlots // of a group: surge, and cover for that and for its count
 )
+
+// keepsGuests reports whether the cluster's log format has the rules by which a deployment takes nothing
+// away before it has to.
+func keepsGuests(r state.Reader) bool { return settings.Reached(r, fsm.FormatOwners) }
 
 // Key names a job.
 type Key struct {
@@ -82,31 +88,11 @@ type Job struct {
 // DeletesVolumes reports whether the volumes of the job's slots are to be deleted.
 func (j *Job) DeletesVolumes() bool { return j.Goal == Purged && j.PurgeVolumes }
 
-// Count is the number of slots that a group is to have.
-type Count struct {
-	Group string `codec:"g"`
-	Slots int    `codec:"n"`
-	Extra int    `codec:"x,omitempty"` // temporary slots with the next indexes
-}
-
-// Scaled returns the count with another number of slots. A larger one makes extra slots regular.
-func (c Count) Scaled(slots int) Count {
-	return Count{c.Group, slots, max(0, min(c.Extra, c.Slots+c.Extra-slots))}
-}
-
 // Owner is the user as whom a job acts, with the delegation that the user's token came from.
 type Owner struct {
 	UserID            structs.UserID `codec:"u"`
 	TrustID           string         `codec:"t,omitempty"`
 	ApplicationCredID string         `codec:"a,omitempty"`
-}
-
-// Count returns the slots that a group is to have; none if the job lacks the group.
-func (j *Job) Count(group string) Count {
-	if i := slices.IndexFunc(j.Counts, func(c Count) bool { return c.Group == group }); i >= 0 {
-		return j.Counts[i]
-	}
-	return Count{Group: group}
 }
 
 var jobTable = state.NewTable("jobs", func(v *Job) []string { return []string{string(v.ProjectID), v.Job} })
@@ -148,7 +134,7 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	old = cmp.Or(old, &Job{CreatedAt: j.UpdatedAt})
 	j.Version, j.CreatedAt, j.LastRun, j.LastLaunch = old.Version, old.CreatedAt, old.LastRun, old.LastLaunch
 	for _, ref := range r.Drifted {
-		if s := GetSlot(tx, j.Key, ref); s != nil && s.Wish == NoWish {
+		if s := GetSlot(tx, j.Key, ref); s != nil && (s.Wish == NoWish || s.wishIsRefused(tx)) {
 			s.change(tx, func(s *Slot) { s.Wish = WishCorrection })
 		}
 	}
@@ -162,6 +148,11 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 		addVersion(tx, j, r.Version)
 	case r.Submit && d != nil && !d.Active() && (d.Status != DeploymentSuccessful || old.Goal != Running):
 		deploy(tx, j, d.Stable)
+	case !keepsGuests(tx):
+	case r.Submit && d != nil && !d.Active() && len(j.Counts) > len(CurrentVersion(tx, j).Groups):
+		deploy(tx, j, d.Stable) // removes the groups that a revert has spared
+	case !r.Submit && d.Active():
+		freezeCanaries(tx, old, j)
 	}
 	j.CheckIndex = max(j.CheckIndex+1, tx.Index())
 	if r.Submit && CurrentVersion(tx, j).RunsAtOnce() {
@@ -202,7 +193,7 @@ func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 	}
 	left := MaxSlots
 	for _, c := range j.Counts {
-		if c.Slots < 0 || c.Slots > left || c.Extra < 0 || c.Extra > maxExtra {
+		if c.Slots < 0 || c.Slots > left || c.Extra < 0 || c.Extra > maxExtra || c.Target() < 0 {
 			return structs.Errorf(structs.KindInvalid, "invalid count %d of group %s (want 0 to %d: a job has at "+
 				"most %d slots)", c.Slots, c.Group, left, MaxSlots)
 		}
@@ -213,37 +204,6 @@ func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 
 func errJobChanged(k Key) error {
 	return structs.Changedf("job %s was changed by another request", k.Job)
-}
-
-// CountsAfter returns the counts of a job that gets the version v. It takes a count from v only if that
-// differs from the last one that a file gave, so that a file or a revert does not undo a scaling.
-func CountsAfter(r state.Reader, j *Job, v *Version) (counts []Count) {
-	if v.Batch {
-		return nil
-	}
-	for _, g := range v.Groups {
-		c, was := j.Count(g.Name), NewestWith(r, j.Key, g.Name).Group(g.Name)
-		if !slices.Contains(j.Counts, c) || was == nil || was.Count != g.Count {
-			c = c.Scaled(g.Count)
-		}
-		counts = append(counts, c)
-	}
-	for _, c := range j.Counts {
-		if v.Group(c.Group) == nil {
-			counts = append(counts, c)
-		}
-	}
-	return counts
-}
-
-// countsOf returns the counts of the groups that a version has, without extra slots.
-func countsOf(v *Version, all []Count) (counts []Count) {
-	for _, c := range all {
-		if v.Group(c.Group) != nil {
-			counts = append(counts, Count{Group: c.Group, Slots: c.Slots})
-		}
-	}
-	return counts
 }
 
 // tidy ends the runs whose slots have ended, and removes a purged job that has no slot left.
@@ -277,5 +237,6 @@ func deleteJob(tx *state.Txn, k Key) {
 	for run := range Runs(tx, k) {
 		runTable.Delete(tx, k.numbered(run.Number)...)
 	}
+	forgetDispatches(tx, k, math.MaxInt64)
 	jobTable.Delete(tx, string(k.ProjectID), k.Job)
 }

@@ -3,7 +3,9 @@ package jobs
 import (
 	"cmp"
 	"iter"
+	"math"
 	"slices"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -14,6 +16,8 @@ import (
 const (
 	MaxOpenRuns = 100
 	keptRuns    = 20 // that have finished; fewer if they have more than MaxSlots slots
+	// keyLife is the least time after the end of a run for which its idempotency key is known.
+	keyLife = 24 * time.Hour
 )
 
 // RunStatus says how far a run is.
@@ -46,6 +50,28 @@ type Run struct {
 }
 
 var runTable = state.NewTable("job_runs", func(v *Run) []string { return v.numbered(v.Number) })
+
+// dispatch is what is left of a removed run with an idempotency key.
+type dispatch struct {
+	structs.Meta
+	Run Run `codec:"r"`
+}
+
+var dispatchTable = state.NewTable("job_dispatches",
+	func(v *dispatch) []string { return []string{string(v.Run.ProjectID), v.Run.Job, v.Run.IdempotencyKey} },
+	state.NewIndex("end", func(v *dispatch, keys *state.Keys) {
+		keys.Add(string(v.Run.ProjectID), v.Run.Job, state.Ascending(int64(v.Run.EndedAt)))
+	}))
+
+// forgetDispatches forgets the keys of the removed runs that have ended before a time.
+func forgetDispatches(tx *state.Txn, k Key, before structs.Time) {
+	for d := range dispatchTable.Scan(tx, "end", string(k.ProjectID), k.Job) {
+		if d.Run.EndedAt >= before {
+			return
+		}
+		dispatchTable.Delete(tx, string(k.ProjectID), k.Job, d.Run.IdempotencyKey)
+	}
+}
 
 // GetRun returns a run of a job, or nil.
 func GetRun(r state.Reader, k Key, number uint64) *Run { return getNumbered(runTable, r, k, number) }
@@ -87,6 +113,9 @@ var RunStart = fsm.RegisterOnce(385, "job-run-start", func(tx *state.Txn, r *Run
 
 // Dispatched returns the run with an idempotency key, or nil.
 func Dispatched(r state.Reader, k Key, idempotencyKey string) *Run {
+	if d := dispatchTable.Get(r, string(k.ProjectID), k.Job, idempotencyKey); d != nil {
+		return &d.Run
+	}
 	for run := range Runs(r, k) {
 		if run.IdempotencyKey == idempotencyKey && idempotencyKey != "" {
 			return run
@@ -143,10 +172,16 @@ func (s *Slot) endInRun() {
 	s.Status = Status{State: s.End, End: s.End, Reason: s.Failure, Failure: s.Failure, Repairs: s.Repairs}
 }
 
-// finishRuns ends the runs whose slots have ended, and removes the oldest finished ones.
+// finishRuns ends the runs whose slots have ended, and removes those that have ended first.
 func finishRuns(tx *state.Txn, k Key, now structs.Time) {
+	runs := slices.Collect(Runs(tx, k))
+	if keepsGuests(tx) {
+		end := func(run *Run) structs.Time { return cmp.Or(run.EndedAt, math.MaxInt64) }
+		slices.SortStableFunc(runs, func(a, b *Run) int { return cmp.Compare(end(a), end(b)) })
+		forgetDispatches(tx, k, now.Add(-keyLife))
+	}
 	kept, slots := 0, 0
-	for _, old := range slices.Backward(slices.Collect(Runs(tx, k))) {
+	for _, old := range slices.Backward(runs) {
 		run := *old
 		if run.Status == RunRunning {
 			if run.Status = outcome(tx, old); run.Status == RunRunning {
@@ -162,6 +197,9 @@ func finishRuns(tx *state.Txn, k Key, now structs.Time) {
 				slotTable.Delete(tx, s.id()...)
 			}
 			runTable.Delete(tx, k.numbered(run.Number)...)
+			if run.IdempotencyKey != "" && keepsGuests(tx) {
+				dispatchTable.Put(tx, &dispatch{Run: run})
+			}
 		}
 	}
 }

@@ -86,6 +86,19 @@ type Slot struct {
 	Log        []byte             `codec:"log,omitempty"`  // the end of that guest's console
 	Status
 	Sites []Site `codec:"sites,omitempty"` // of the hosts on which its instance has claims; constant
+	// Prior is set while a resize, rebuild or replacement that Advance has begun can be withdrawn.
+	Prior *Prior `codec:"prior,omitempty"`
+	// Found is what its guest was made from, if its host knows that better than a restored instance.
+	Found *instances.GuestContent `codec:"found,omitempty"`
+}
+
+// Prior is what a slot had before a Change.
+type Prior struct {
+	Version uint64 `codec:"v"`
+	Task    Task   `codec:"task,omitempty"`
+	Since   uint64 `codec:"since,omitempty"`
+	Wish    Wish   `codec:"wish,omitempty"`
+	Trial   bool   `codec:"trial,omitempty"`
 }
 
 // SlotVolume is a volume that a slot owns.
@@ -200,6 +213,9 @@ func putSlot(tx *state.Txn, s *Slot) {
 	old := GetSlot(tx, s.Key, s.Ref())
 	if old == nil || old.Status != s.Status || old.Version != s.Version || old.InstanceID != s.InstanceID {
 		s.Revision = max(s.Revision+1, tx.Index())
+	}
+	if s.Task != TaskUpdate && s.Task != TaskReplace {
+		s.Prior = nil
 	}
 	slotTable.Put(tx, s)
 	if g := s.Spec(tx); g != nil && s.Run == 0 {

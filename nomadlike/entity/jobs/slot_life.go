@@ -82,6 +82,9 @@ func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports [
 		old.Task == TaskRetire || GetVersion(tx, old.Key, ref.Version).Group(old.Group) == nil {
 		return errChanged(ref)
 	}
+	if o := old.Rival(tx); o != nil && keepsGuests(tx) {
+		return structs.Errorf(structs.KindConflict, "%s", RivalReason(o))
+	}
 	s, d := *old, CurrentDeployment(tx, Get(tx, old.Key))
 	s.InstanceID, s.Version, s.Since, s.ExitCode, s.Log = ins.ID, ref.Version, tx.Index(), nil, nil
 	s.Health = Health{Boot: old.Health.Boot + 1}
@@ -126,7 +129,7 @@ func Gone(r state.Reader, id structs.InstanceID) bool {
 		return false
 	}
 	for o := range instances.OrphansOf(r, id) {
-		if h := instances.GetHost(r, o.HostID); h != nil && (h.Fence == nil || h.Status != instances.HostDown) {
+		if mayRun(r, o) {
 			return false
 		}
 	}
@@ -144,11 +147,12 @@ func vacate(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 	if s.Avoid = ""; ins != nil && s.Task == TaskReplace && s.Repairs > 0 {
 		s.Avoid = ins.HostID
 	}
+	s.Found = nil
 	all := s.Volumes
 	s.InstanceID, s.Volumes, s.Wish, s.Leave, s.Released = "", nil, NoWish, "", s.Released || u.Released
 	for _, v := range all {
 		v.Used = v.Used || ins == nil || !ins.LaunchedAt.IsZero()
-		if v.External && !(u.Released && j.DeletesVolumes()) || volumes.GetVolume(tx, v.ID) != nil ||
+		if v.External && !(u.Released && j.DeletesVolumes()) || s.OwnVolume(tx, v.ID) != nil ||
 			v.Used && j.Goal != Purged {
 			s.Volumes = append(s.Volumes, v)
 		}
@@ -165,6 +169,8 @@ type SlotUpdate struct {
 	Vacate bool `codec:"vac,omitempty"`
 	// Released adds to Vacate that external services have deleted what goes with the slot.
 	Released bool `codec:"rel,omitempty"`
+	// Withdraw, instead of a status, gives the slot what its Prior has.
+	Withdraw bool `codec:"wd,omitempty" since:"16"`
 }
 
 // SlotsUpdateRequest changes slots of one job.
@@ -195,6 +201,12 @@ func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 	case u.Vacate:
 		if Gone(tx, s.InstanceID) {
 			vacate(tx, j, s, u)
+		}
+		return
+	case u.Withdraw:
+		if s.Prior != nil {
+			s.withdraw(tx)
+			putSlot(tx, &s)
 		}
 		return
 	case u.Status.Guest == GuestHealthy && s.Guest != GuestHealthy && (s.InstanceID == "" || !s.Passes(s.Spec(tx))):

@@ -67,6 +67,17 @@ type Group struct {
 	Batch     Batch            `codec:"batch"`
 }
 
+// NeedsOfHost returns what the group needs of a host beyond running its guests, or "".
+func (g *Group) NeedsOfHost() string {
+	switch {
+	case len(g.Checks) > 0:
+		return "the checks of jobs"
+	case g.Batch.RequireResult:
+		return "the results of batch jobs"
+	}
+	return ""
+}
+
 // Template describes the instance of a slot.
 type Template struct {
 	FlavorID    structs.FlavorID  `codec:"fl"`
@@ -246,6 +257,9 @@ func addVersion(tx *state.Txn, j *Job, v *Version) {
 	}
 	for s := range Slots(tx, j.Key) {
 		used[s.Version] = true
+		if s.Prior != nil {
+			used[s.Prior.Version] = true
+		}
 	}
 	for _, old := range slices.Collect(Versions(tx, j.Key)) {
 		if old.Number+keptVersions <= j.Version && !used[old.Number] {

@@ -107,6 +107,9 @@ func place(tx *state.Txn, ins *instances.Instance, op *instances.Operation, h *i
 	}
 	op = operation.Placed(op, h.ID, ins.Generation, now)
 	op.MaxPlacements = cluster.MaxAttempts
+	if slot := jobs.SlotOf(tx, ins.ID); slot != nil && cluster.Format >= fsm.FormatOwners {
+		op.AtMostOnce = slot.Run > 0 && op.Kind == instances.OpBuild
+	}
 	step, _ := operation.Lookup(op)
 	ins.Task, ins.UpdatedAt = step.Task, now
 	switch {

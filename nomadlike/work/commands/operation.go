@@ -643,6 +643,7 @@ func deleteInstance(tx *state.Txn, old *instances.Instance, left []structs.HostI
 	if ins.ShelvedImageID != "" {
 		images.DropImage(tx, ins.ShelvedImageID)
 	}
+	jobs.SpareDevices(tx, ins.ID, now)
 	holdAddresses(tx, ins, networks.DevicePorts(tx, string(ins.ID))...)
 	if ins.Lifecycle.Has(instances.LeavesNothing) {
 		volumes.RetireDisks(tx, ins.ID, now)

@@ -30,6 +30,9 @@ var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
 			} else if instances.ReplacesOrphan(tx, r.HostID, g) {
 				removeOrphansOfMoves(tx, g.InstanceID)
 			}
+			if ins := instances.GetInstance(tx, g.InstanceID); ins != nil && ins.HostID == r.HostID {
+				recordContent(tx, g)
+			}
 		}
 		for _, o := range slices.Collect(instances.OrphansOnHost(tx, r.HostID)) {
 			if !found[o.Guest.InstanceID] {
@@ -96,6 +99,10 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	if err := checkReplacement(tx, ins, o); err != nil {
 		return fsm.None{}, err
 	}
+	slot, err := returnToSlot(tx, ins, o, r.Now)
+	if err != nil {
+		return fsm.None{}, err
+	}
 	before := holds(tx, ins)
 	if err := adoptFlavor(tx, ins, r.FlavorID, o.Guest); err != nil {
 		return fsm.None{}, err
@@ -138,7 +145,11 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 		Extras: held.extras, Stop: ins.StopOnPartition})
 	lookOver(tx, h.ID)
 	freeAddresses(tx)
-	return fsm.None{}, nil
+	recordContent(tx, o.Guest)
+	if slot == nil {
+		return fsm.None{}, nil
+	}
+	return fsm.None{}, connectSlot(tx, slot, ins, o.Guest.Origin, r.Now)
 }
 
 var vmOfPower = map[instances.PowerState]instances.VMState{instances.PowerRunning: instances.VMActive,
@@ -207,6 +218,9 @@ func adoptFlavor(tx *state.Txn, ins *instances.Instance, id structs.FlavorID, g 
 func requireNoOrphan(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
 	if t.Steps[0].Name == instances.StepStop {
 		return nil
+	}
+	if err := requireNoRival(tx, ins, t); err != nil {
+		return err
 	}
 	for o := range instances.OrphansOf(tx, ins.ID) {
 		h := instances.GetHost(tx, o.HostID)

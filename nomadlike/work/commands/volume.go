@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -40,6 +41,10 @@ var InstanceVolumeAttach = fsm.RegisterOnce(317, "instance-volume-attach",
 	func(tx *state.Txn, r *instances.VolumeAttachRequest) (*volumes.Attachment, error) {
 		ins, err := checkDiskChange(tx, &r.VolumeRequest, instances.OpAttachVolume)
 		if err != nil {
+			return nil, err
+		}
+		err = jobs.MayGoWithInstance(tx, ins.ID, string(r.Spec.VolumeID))
+		if err != nil && r.Spec.Disk.DeleteOnTermination {
 			return nil, err
 		}
 		if r.Spec.Disk.Pending = nil; ins.HostID != "" {
@@ -86,6 +91,9 @@ var InstanceVolumeUpdate = fsm.RegisterOnce(319, "instance-volume-update",
 		a := volumes.DiskOf(tx, r.InstanceID, r.VolumeID)
 		if a == nil {
 			return fsm.None{}, instances.NotAttached(r.InstanceID, r.VolumeID)
+		}
+		if err := jobs.MayGoWithInstance(tx, r.InstanceID, string(r.VolumeID)); err != nil && r.DeleteOnTermination {
+			return fsm.None{}, err
 		}
 		volumes.UpdateDisk(tx, a, r.Now, func(d *volumes.Disk) { d.DeleteOnTermination = r.DeleteOnTermination })
 		return fsm.None{}, nil

@@ -209,6 +209,9 @@ func (w Work) elsewhere() bool {
 	if w.ErrorKind == structs.KindInvalid || spent || w.Signal == Abort {
 		return false
 	}
+	if w.AtMostOnce && (len(w.Lost) > 0 || w.ErrorKind == structs.KindTimeout) {
+		return false
+	}
 	for _, r := range slices.Backward(w.History) {
 		if r.Undo || r.Error == "" {
 			continue

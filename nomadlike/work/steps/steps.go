@@ -113,6 +113,8 @@ type Progress struct {
 	AvoidHosts []structs.HostID `codec:"avoid"` // hosts on which the work has failed
 	// MaxPlacements is the number of hosts on which the work is tried; 0 is three.
 	MaxPlacements int `codec:"maxp,omitempty" since:"9,drop"`
+	// AtMostOnce tries no other host after one that may have done the work: it was lost, or did not answer.
+	AtMostOnce bool `codec:"once,omitempty" since:"16,drop"`
 
 	// SourceID and DestID are set for work with two hosts.
 	SourceID structs.HostID `codec:"src,omitempty"`

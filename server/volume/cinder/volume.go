@@ -89,6 +89,39 @@ func (a *API) Volume(ctx context.Context, id structs.VolumeID) (*Volume, error) 
 	return one[Volume](ctx, a, http.MethodGet, "volume", string(id), nil)
 }
 
+// CheckReattachable returns why another instance could not get a volume after the deletion of an instance.
+func (a *API) CheckReattachable(ctx context.Context, id structs.VolumeID, ins structs.InstanceID) error {
+	v, err := a.Volume(ctx, id)
+	if err != nil {
+		return err
+	}
+	usable := slices.Contains([]volumes.Status{volumes.Available, volumes.Reserved, volumes.Attaching, volumes.InUse},
+		v.Status)
+	for _, at := range v.Attachments {
+		usable = usable && (at.InstanceID == ins || v.Multiattach)
+	}
+	if !usable {
+		return volumes.Invalid("volume", "Volume %s cannot be attached: it is %s.", id, v.Status)
+	}
+	return v.CheckUsable()
+}
+
+// CheckType returns KindNotFound unless the user sees a volume type with a name or id.
+func (a *API) CheckType(ctx context.Context, nameOrID string) error {
+	var answer struct {
+		Types []struct{ ID, Name string } `json:"volume_types"`
+	}
+	if err := a.call(ctx, http.MethodGet, "types?is_public=None", nil, &answer); err != nil {
+		return err
+	}
+	for _, t := range answer.Types {
+		if t.ID == nameOrID || t.Name == nameOrID {
+			return nil
+		}
+	}
+	return volumes.NotFound("Volume type", nameOrID)
+}
+
 // CreateVolume begins to create a volume.
 func (a *API) CreateVolume(ctx context.Context, s VolumeSpec) (*Volume, error) {
 	body := object{"size": s.SizeGiB, "name": s.Name, "description": s.Description, "metadata": s.Metadata}

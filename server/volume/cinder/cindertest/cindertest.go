@@ -163,6 +163,11 @@ type request struct {
 	id, token     string
 }
 
+// serveTypes lists the only volume type, "fast".
+func serveTypes(*request) (int, any) {
+	return http.StatusOK, map[string]any{"volume_types": []any{map[string]string{"id": "1", "name": "fast"}}}
+}
+
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
@@ -184,7 +189,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, answer := 0, any(nil)
 	if fault != LostRequest {
 		status, answer = map[string]func(*request) (int, any){"volumes": s.serveVolume, "snapshots": s.serveSnapshot,
-			"attachments": s.serveAttachment}[path[1]](req)
+			"attachments": s.serveAttachment, "types": serveTypes}[path[1]](req)
 	}
 	if fault != None {
 		status = http.StatusBadGateway

@@ -107,6 +107,9 @@ function Plan({ name, plan }: Planned) {
           <li key={group.name}>
             <strong>{group.name}:</strong> {workOf(group)}
             {group.unplaced > 0 && `; no room for ${group.unplaced}: ${group.reason}`}
+            {group.losses?.map((loss) => (
+              <p key={loss}>{loss}</p>
+            ))}
             <small class="aside">
               {Object.entries(group.hosts ?? {})
                 .slice(0, 10)

@@ -267,6 +267,11 @@ export function JobPage({ name, tab }: { name: string; tab: string }) {
   return (
     <Page title={name} beside={beside} tools={tools}>
       <Failure error={error} />
+      {job.warnings?.map((warning) => (
+        <p key={warning} class="notice warn" role="status">
+          {warning}
+        </p>
+      ))}
       <Progress job={job} />
       <Tabs
         current={tab}

@@ -1,0 +1,140 @@
+package jobs
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// A restored state lacks what jobs have done since the backup. Hosts keep the slot of each guest, so that no
+// slot gets a second guest, and so that a newer guest can return to its slot.
+
+// Content returns what the guest of the slot's instance was made from.
+func (s *Slot) Content(r state.Reader, ins *instances.Instance) instances.GuestContent {
+	if s.Found != nil {
+		return *s.Found
+	}
+	image := ins.ImageID
+	if ins.Flavor.RootOnVolume {
+		if a := volumes.RootDisk(r, ins.ID); a != nil {
+			image = structs.ImageID(a.Volume(r).ImageMetadata["image_id"])
+		}
+	}
+	return instances.NewGuestContent(image, ins.UserData, ins.KeyName, cmp.Or(ins.PublicKeys...))
+}
+
+// ForHost returns what the host of an instance keeps of its slot, or nil if it has none.
+func ForHost(r state.Reader, ins *instances.Instance) *instances.GuestSlot {
+	s := SlotOf(r, ins.ID)
+	if s == nil {
+		return nil
+	}
+	return &instances.GuestSlot{Job: s.Job, Name: s.Name(), Version: s.Version, Content: s.Content(r, ins),
+		History: state.IndexOffset(r)}
+}
+
+// orphans returns the orphans that were guests of the slot, or that have one of its ports or volumes.
+func (s *Slot) orphans(r state.Reader) (all []*instances.Orphan) {
+	for _, held := range append(s.deviceIDs(), s.Name()) {
+		all = slices.AppendSeq(all, instances.OrphansHolding(r, s.ProjectID, held))
+	}
+	return all
+}
+
+// Rival returns an orphan of another instance that is or may be a guest of the slot, or nil. No guest of the slot
+// may start meanwhile.
+func (s *Slot) Rival(r state.Reader) *instances.Orphan {
+	if state.IndexOffset(r) == 0 {
+		return nil
+	}
+	// An orphan without an origin can be the guest of any slot. Hosts send origins with their second report.
+	for _, o := range slices.AppendSeq(s.orphans(r), instances.OrphansHolding(r, "", "")) {
+		known := instances.GetInstance(r, o.Guest.InstanceID) != nil
+		if o.Guest.InstanceID != s.InstanceID && (o.Guest.Origin != nil || !known) && mayRun(r, o) {
+			return o
+		}
+	}
+	return nil
+}
+
+// mayRun reports whether the host of an orphan is not known to be off.
+func mayRun(r state.Reader, o *instances.Orphan) bool {
+	h := instances.GetHost(r, o.HostID)
+	return h != nil && (h.Fence == nil || h.Status != instances.HostDown)
+}
+
+// RivalReason tells the users of a slot about the orphan that Rival has returned.
+func RivalReason(o *instances.Orphan) string {
+	const cure = ": have an administrator adopt or remove it with `kilonova host orphans`"
+	if o.Guest.Origin == nil {
+		return "an orphan of unknown origin may be its guest" + cure
+	}
+	return "the orphan " + string(o.Guest.InstanceID) + " has its name, port or volume" + cure
+}
+
+// SlotOfOrphan returns the slot whose guest an orphan was, or nil.
+func SlotOfOrphan(r state.Reader, o *instances.Orphan) *Slot {
+	origin := o.Guest.Origin
+	if origin == nil || !keepsGuests(r) {
+		return nil
+	}
+	for s := range slotTable.Scan(r, "id", string(origin.ProjectID)) {
+		if s.Name() == origin.SlotName() && !s.Ended() {
+			return s
+		}
+	}
+	return nil
+}
+
+// Adopt gives a slot the instance of an adopted orphan. It returns KindConflict unless the slot's instance is Gone.
+func Adopt(tx *state.Txn, s *Slot, id structs.InstanceID) error {
+	switch {
+	case !Gone(tx, s.InstanceID):
+		return structs.Errorf(structs.KindConflict, "The orphan belongs to %s, whose instance %s may have a guest "+
+			"too. Delete that instance first, or remove the orphan.", s.Mark(), s.InstanceID)
+	case s.State == SlotStopped || s.Task == TaskRetire:
+		return structs.Errorf(structs.KindConflict, "The orphan belongs to %s, which is stopped. Run or scale the "+
+			"job first, or remove the orphan.", s.Mark())
+	}
+	// The numbers of versions since the backup mean nothing in this state. Drift shows what differs.
+	version := cmp.Or(GetVersion(tx, s.Key, s.Version), NewestWith(tx, s.Key, s.Group))
+	if version == nil {
+		return structs.Errorf(structs.KindConflict, "The orphan belongs to %s, whose group is gone.", s.Mark())
+	}
+	GetSlot(tx, s.Key, s.Ref()).change(tx, func(s *Slot) {
+		s.InstanceID, s.Version = id, version.Number
+		s.Status, s.Health = Status{State: SlotStarting}, Health{Boot: s.Health.Boot + 1}
+		s.Wish, s.Leave = NoWish, ""
+		s.Found, s.ExitCode = nil, nil
+	})
+	return nil
+}
+
+// Unrecorded reports whether a guest was made from something else than its slot says, in a history that a
+// restore has lost.
+func Unrecorded(r state.Reader, g instances.Guest) bool {
+	if g.Origin == nil || g.Origin.Slot == nil || !keepsGuests(r) {
+		return false
+	}
+	ins := instances.GetInstance(r, g.InstanceID)
+	if ins == nil || !g.Origin.Slot.Contradicts(ForHost(r, ins)) {
+		return false
+	}
+	for op := range instances.OperationsOfInstance(r, ins.ID) {
+		if op.Kind == instances.OpRebuild && op.CreateIndex > state.IndexOffset(r) {
+			return false // the report is older than that rebuild
+		}
+	}
+	return true
+}
+
+// SetFound records what the guest of an instance was made from. With nil, the instance says that.
+func SetFound(tx *state.Txn, id structs.InstanceID, content *instances.GuestContent) {
+	if s := SlotOf(tx, id); s != nil && s.Found != content {
+		s.change(tx, func(s *Slot) { s.Found = content })
+	}
+}

@@ -15,23 +15,24 @@ import (
 
 // guests has the truth about all hypervisors, which no server or client has.
 type guests struct {
-	mu   sync.Mutex
-	byID map[structs.InstanceID]*copies
+	mu        sync.Mutex
+	byID      map[structs.InstanceID]*copies
+	hostIndex map[structs.HostID]uint64 // of the last change that noteHost has seen
 
 	backup atomic.Uint64 // index of the backup that was sent for a restore, or 0
-	// declaredOff has the hosts that lost their lease while they were forced down. The cluster then
-	// takes the operator's word that they are off, which is wrong in this simulation.
-	declaredOff sync.Map
 }
 
 // copies are the guests of one instance.
 type copies struct {
-	power    map[structs.HostID]driver.PowerState
-	slot     string   // the name that a driver got for a guest of a job, or ""
-	built    bool     // a user has seen the instance after its build
-	givenUp  bool     // a user has asked for an operation that discards the disks
-	moves    []uint64 // indexes of the steps of operations that create or remove guests
-	inFlight bool     // a live migration runs, or ran until a restore
+	power   map[structs.HostID]driver.PowerState
+	slot    string   // the name that a driver got for a guest of a job, or ""
+	built   bool     // a user has seen the instance after its build
+	givenUp bool     // a user has asked for an operation that discards the disks
+	moves   []uint64 // indexes of the steps of operations that create or remove guests
+	// declaredOff has the hosts that lost their lease while they were forced down, until their guest of the
+	// instance is gone, or the state gives it back to them. The cluster takes the operator's word that such a host is
+	// off, which is wrong in this simulation.
+	declaredOff map[structs.HostID]bool
 }
 
 // restoreGap is the least number of indexes that a restore skips.
@@ -44,17 +45,11 @@ func (g *guests) rewound(c *copies) bool {
 	return backup != 0 && slices.ContainsFunc(c.moves, func(i uint64) bool { return backup < i && i < restoreGap })
 }
 
-// forgotten reports whether a restore may have left a guest that no slot can wait for: its instance was
-// created after the backup, or it arrives from a live migration after its host has listed its guests.
-func (g *guests) forgotten(c *copies) bool {
-	return g.rewound(c) && (c.inFlight || slices.Min(c.moves) > g.backup.Load())
-}
-
 // note records the changes of the state that limit the invariants of guests.
-func (g *guests) note(batch []event.Event) {
+func (g *guests) note(r state.Reader, batch []event.Event) {
 	for _, e := range batch {
-		if h, ok := e.Entity.(*instances.Host); ok && h.ForcedDown && h.Status == instances.HostDown {
-			g.declaredOff.Store(h.ID, true)
+		if h, ok := e.Entity.(*instances.Host); ok {
+			g.noteHost(r, h)
 		}
 		if ins, ok := e.Entity.(*instances.Instance); ok && ins.ProjectID == jobProject && !ins.LaunchedAt.IsZero() {
 			g.update(ins.ID, func(c *copies) { c.built = true })
@@ -63,8 +58,25 @@ func (g *guests) note(batch []event.Event) {
 		if ok && (op.SourceID != "" || op.Kind == instances.OpBuild || op.Kind == instances.OpDelete) {
 			g.update(op.InstanceID, func(c *copies) { c.moves = append(c.moves, op.ModifyIndex) })
 		}
-		if ok && op.Kind == instances.OpLiveMigrate && op.ModifyIndex < restoreGap {
-			g.update(op.InstanceID, func(c *copies) { c.inFlight = !op.Status.Final() })
+	}
+}
+
+// noteHost begins or ends the excuse for the guests of a host that is wrongly declared off.
+func (g *guests) noteHost(r state.Reader, h *instances.Host) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if h.ModifyIndex <= g.hostIndex[h.ID] { // another server has had this change
+		return
+	}
+	g.hostIndex[h.ID] = h.ModifyIndex
+	for id, c := range g.byID {
+		ins := instances.GetInstance(r, id)
+		_, has := c.power[h.ID]
+		switch placed := ins != nil && !ins.Deleted() && ins.HostID == h.ID; {
+		case h.ForcedDown && h.Status == instances.HostDown:
+			c.declaredOff[h.ID] = c.declaredOff[h.ID] || has || placed
+		case h.Status == instances.HostUp && placed && ins.OperationID == "":
+			delete(c.declaredOff, h.ID)
 		}
 	}
 }
@@ -73,11 +85,8 @@ func (g *guests) note(batch []event.Event) {
 func (g *guests) update(id structs.InstanceID, f func(*copies)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.byID == nil {
-		g.byID = map[structs.InstanceID]*copies{}
-	}
 	if g.byID[id] == nil {
-		g.byID[id] = &copies{power: map[structs.HostID]driver.PowerState{}}
+		g.byID[id] = &copies{power: map[structs.HostID]driver.PowerState{}, declaredOff: map[structs.HostID]bool{}}
 	}
 	f(g.byID[id])
 }
@@ -95,6 +104,7 @@ func (w *world) guestChanged(host structs.HostID, id structs.InstanceID, st *dri
 		switch {
 		case st == nil && existed:
 			delete(c.power, host)
+			delete(c.declaredOff, host)
 			w.trace.printf(string(host), "guest %s is gone", id)
 			if len(c.power) == 0 && c.built && !c.givenUp {
 				w.verify(noGuestLost, fmt.Errorf("%s has destroyed the only guest of %s", host, id))
@@ -102,33 +112,33 @@ func (w *world) guestChanged(host structs.HostID, id structs.InstanceID, st *dri
 		case st != nil && (!existed || before != st.Power):
 			c.power[host] = st.Power
 			w.trace.printf(string(host), "guest %s is %v, generation %d", id, powerNames[st.Power], st.Generation)
-			for other, power := range c.power {
-				_, declaredOff := w.guests.declaredOff.Load(other)
-				if other != host && runs(power) && runs(st.Power) && !declaredOff {
-					w.verify(oneRunningGuest, fmt.Errorf("%s runs on %s and on %s", id, other, host))
-				}
-			}
-			if c.slot != "" && runs(st.Power) {
-				w.verify(oneGuestInSlot, w.guests.aloneLocked(id, host))
+			if runs(st.Power) {
+				w.verifyAloneLocked(id, host)
 			}
 		}
 	})
 }
 
-// aloneLocked returns an error if another instance in the slot of a running guest has one, too.
-func (g *guests) aloneLocked(id structs.InstanceID, host structs.HostID) error {
-	c := g.byID[id]
-	for otherID, other := range g.byID {
-		if otherID == id || other.slot != c.slot || g.forgotten(c) || g.forgotten(other) {
+// verifyAloneLocked checks that neither the instance of a running guest nor its slot has another.
+func (w *world) verifyAloneLocked(id structs.InstanceID, host structs.HostID) {
+	slot := w.guests.byID[id].slot
+	for otherID, other := range w.guests.byID {
+		if otherID != id && (slot == "" || other.slot != slot) {
 			continue
 		}
 		for otherHost, power := range other.power {
-			if _, declaredOff := g.declaredOff.Load(otherHost); runs(power) && !declaredOff {
-				return fmt.Errorf("%s runs as %s on %s, and as %s on %s", c.slot, otherID, otherHost, id, host)
+			switch {
+			case !runs(power), otherID == id && otherHost == host:
+			case other.declaredOff[otherHost]:
+				w.trace.printf("EXCUSED", "%s runs on %s, which an operator has declared off", otherID, otherHost)
+			case otherID == id:
+				w.verify(oneRunningGuest, fmt.Errorf("%s runs on %s and on %s", id, otherHost, host))
+			default:
+				w.verify(oneGuestInSlot,
+					fmt.Errorf("%s runs as %s on %s, and as %s on %s", slot, otherID, otherHost, id, host))
 			}
 		}
 	}
-	return nil
 }
 
 // match returns an error if the hypervisors differ from the state of an idle cluster.

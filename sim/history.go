@@ -108,6 +108,7 @@ func (w *world) replay(log []*raft.Log) replayed {
 			w.verify(appliedOnce, atIndex(index, checkChange(c)))
 		}
 	})
+	w.losses.reset()
 	machine, states := consensus.NewMachine(store), replayed{0: store.Snapshot()}
 	for _, l := range log {
 		if l.Index%200 == 0 {

@@ -153,11 +153,14 @@ func checkAddresses(r state.Reader) error {
 	owners := map[string]structs.PortID{}
 	for p := range networks.Ports(r) {
 		addresses, pool := []string{p.MAC}, addressPool
-		if p.NetworkID == jobNetwork {
+		switch p.NetworkID {
+		case jobNetwork:
 			pool = jobPool
+		case publicNetwork:
+			pool = publicPool
 		}
 		for _, ip := range p.FixedIPs {
-			if !pool.Contains(ip.Address) {
+			if !pool.Contains(ip.Address) && (!p.Managed() || ip.Address != pool.First.Prev()) { // or is the gateway
 				return fmt.Errorf("%s has %s, which is outside of the pool", p.ID, ip.Address)
 			}
 			addresses = append(addresses, ip.Address.String())

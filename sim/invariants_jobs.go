@@ -18,7 +18,7 @@ import (
 // others at each log entry.
 const (
 	// The instances of a slot have at most one running or paused guest anywhere. Left out are hosts that
-	// an operator wrongly declares off, and guests that a restore has made the cluster forget.
+	// an operator wrongly declares off.
 	oneGuestInSlot invariant = "one-guest-in-slot"
 	// The keeper does not take the available slots of a group below count - max_unavailable.
 	budgetKept invariant = "budget-kept"
@@ -36,13 +36,16 @@ const (
 // checkJobs checks the states before and after a log entry.
 func (w *world) checkJobs(before, after state.Reader) {
 	if !w.Jobs || state.IndexOffset(before) != state.IndexOffset(after) { // a restore
+		w.losses.reset()
 		return
 	}
+	w.verify(successorPossible, atIndex(after.Index(), w.losses.checkSuccessors(before, after)))
 	w.verify(noActionTwice, atIndex(after.Index(), checkOwners(before, after)))
 	for j := range jobs.All(before) {
+		w.verify(revertKeeps, atIndex(after.Index(), w.losses.checkRevert(before, after, j)))
 		w.verify(budgetKept, atIndex(after.Index(), checkBudget(before, after, j)))
 		w.verify(surgeKept, atIndex(after.Index(), checkSurge(before, after, j)))
-		w.verify(volumesKept, atIndex(after.Index(), checkVolumes(before, after, j)))
+		w.verify(volumesKept, atIndex(after.Index(), w.losses.checkVolumes(before, after, j)))
 		w.verify(noActionTwice, atIndex(after.Index(), checkRepeats(before, after, j)))
 	}
 }
@@ -74,6 +77,7 @@ func checkBudget(before, after state.Reader, j *jobs.Job) error {
 	for s := range jobs.Slots(after, j.Key) {
 		old := jobs.GetSlot(before, j.Key, s.Ref())
 		switch served := old != nil && old.Serves(before); {
+		case s.Task == jobs.TaskRetire && jobs.Get(after, j.Key).Counts[0].Slots < j.Counts[0].Slots: // by its file
 		case served && s.State == jobs.SlotChanging && s.Task >= jobs.TaskMove,
 			served && begun(before, after, s, disruptions) != nil:
 			taken = s.Name()
@@ -81,7 +85,7 @@ func checkBudget(before, after state.Reader, j *jobs.Job) error {
 			left++
 		}
 	}
-	if count := j.Count(g.Name).Slots; taken != "" && left < count-g.Budget.MaxUnavailable.Of(count) {
+	if count := j.Count(g.Name).Target(); taken != "" && left < count-g.Budget.MaxUnavailable.Of(count) {
 		return fmt.Errorf("%s was taken out of service, which leaves %d of %d slots", taken, left, count)
 	}
 	return nil
@@ -108,7 +112,7 @@ func checkSurge(before, after state.Reader, j *jobs.Job) error {
 	return nil
 }
 
-func checkVolumes(before, after state.Reader, j *jobs.Job) error {
+func (l *losses) checkVolumes(before, after state.Reader, j *jobs.Job) error {
 	if now := jobs.Get(after, j.Key); j.DeletesVolumes() || now == nil || now.DeletesVolumes() {
 		return nil
 	}
@@ -120,7 +124,7 @@ func checkVolumes(before, after state.Reader, j *jobs.Job) error {
 		s, ins := jobs.GetSlot(after, j.Key, old.Ref()), instances.GetInstance(before, old.InstanceID)
 		for _, v := range old.Volumes {
 			switch used := v.Used || ins != nil && !ins.LaunchedAt.IsZero(); {
-			case used && exists(before, v) && !exists(after, v):
+			case used && exists(before, v) && !exists(after, v) && !l.isTaken(string(v.ID)):
 				return fmt.Errorf("the volume %s of %s was deleted", v.ID, old.Name())
 			case used && j.Goal != jobs.Purged && (s == nil || s.Volume(v.Name) != v.ID):
 				return fmt.Errorf("%s has lost its volume %s", old.Name(), v.ID)

@@ -50,6 +50,7 @@ type agent struct {
 	gossip   *gossip.Pool
 	server   *cluster.Server // nil on a client
 	jobs     *job.Service    // nil on a client
+	admin    *services       // nil on a client
 	closers  []func()
 }
 

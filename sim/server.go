@@ -45,11 +45,11 @@ func (s *server) startServer(a *agent) (err error) {
 	a.server, err = cluster.NewServer(cluster.Config{ID: structs.ServerID(s.name), Name: s.name, Region: region,
 		DataDir: filepath.Join(s.w.Dir, s.name), BootstrapExpect: expect, Advertise: s.address(rpcPort),
 		LeaseTTL: leaseTTL, TokenTTL: time.Hour, KeepFinished: 30 * 24 * time.Hour, Raft: tuning, Logger: a.logger,
-		Duties: []cluster.Duty{{Name: "jobs", Start: a.keepJobs}}}, a.rpc, a.pool)
+		Duties: a.duties()}, a.rpc, a.pool)
 	if err != nil {
 		return err
 	}
-	a.jobs = s.w.newJobs(a.server)
+	a.jobs, a.admin = s.w.newJobs(a.server), s.w.newServices(a.server)
 	a.closers = append(a.closers, func() { _ = a.server.Close(false) })
 	if err := s.serve(a, gossip.Tags{Role: "server", Expect: expect, Bootstrap: a.server.HasState()}); err != nil {
 		return err
@@ -64,11 +64,11 @@ func (s *server) follow(a *agent) {
 	for a.ctx.Err() == nil {
 		sub, _ := a.server.Events().Subscribe(0)
 		for op := range instances.ActiveOperations(a.server.Stale()) { // the commit of a restore has no events
-			s.w.guests.note([]event.Event{{Entity: op}})
+			s.w.guests.note(a.server.Stale(), []event.Event{{Entity: op}})
 		}
 		for batch, ok, err := sub.Next(a.ctx); ok && err == nil; batch, ok, err = sub.Next(a.ctx) {
 			s.w.trace.changes(s.name, batch)
-			s.w.guests.note(batch)
+			s.w.guests.note(a.server.Stale(), batch)
 		}
 	}
 }

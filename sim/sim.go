@@ -12,18 +12,20 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"
 	"github.com/kilonova-cloud/kilonova/sim/simnet"
 )
 
 // Options configure a run.
 type Options struct {
-	Seed  uint64
-	Dir   string // an empty directory
-	Trace io.Writer
-	Logs  bool   // add the logs of the agents to the trace
-	Fault string // inject only faults of this kind; "" mixes all
-	Jobs  bool   // run jobs, whatever the seed
+	Seed     uint64
+	Dir      string // an empty directory
+	Trace    io.Writer
+	Logs     bool   // add the logs of the agents to the trace
+	Fault    string // inject only faults of this kind; "" mixes all
+	Jobs     bool   // run jobs, whatever the seed
+	Careless bool   // run jobs beside a careless administrator, drains and the rebalancer, whatever the seed
 }
 
 const (
@@ -33,8 +35,11 @@ const (
 	// recoveryTimeout limits each wait for a cluster without faults.
 	recoveryTimeout = 4 * time.Minute
 	users           = 3
-	// jobsEvery says that one of so many seeds has jobs. Such a run takes much longer.
+	// jobsEvery says that one of so many seeds has jobs, and another one jobs with a careless administrator. Such
+	// a run takes much longer.
 	jobsEvery = 10
+	// carelessPeriod is the least time for which that administrator works, so that deployments get far.
+	carelessPeriod = 45 * time.Second
 )
 
 // world is the state of a run. servers and clients do not change after the start.
@@ -53,18 +58,22 @@ type world struct {
 	history history
 	ledger  ledger
 	guests  guests
+	losses  losses
 	serial  atomic.Int64 // of ids
 	// repairing is held from the loss of a server's data until the server has caught up. Raft does not
 	// survive two such losses at once.
-	repairing sync.Mutex
-	restored  atomic.Bool // a run has at most one restore
+	repairing     sync.Mutex
+	restored      atomic.Bool // a run has at most one restore
+	ownerDisabled atomic.Bool // the user of the jobs
 }
 
 // Run simulates one cluster and returns the first violation of an invariant.
 func Run(o Options) error {
-	o.Jobs = o.Jobs || o.Seed%jobsEvery == 5
+	o.Careless = o.Careless || o.Seed%jobsEvery == 0
+	o.Jobs = o.Jobs || o.Careless || o.Seed%jobsEvery == 5
 	w := &world{Options: o, net: simnet.New(), plan: rand.New(rand.NewPCG(o.Seed, 0)),
 		trace: tracer{out: o.Trace, began: time.Now()}}
+	w.guests.byID, w.guests.hostIndex = map[structs.InstanceID]*copies{}, map[structs.HostID]uint64{}
 	w.ctx, w.end = context.WithCancelCause(context.Background())
 	defer w.close()
 	w.addMachines()
@@ -128,10 +137,16 @@ func (w *world) runLoad(faults []plannedFault) {
 		})
 	}
 	for i := range users {
-		repeat((&user{w, fmt.Sprint("user-", i+1)}).act)
+		if i == 0 || !w.Careless { // the run is long enough without the others
+			repeat((&user{w, fmt.Sprint("user-", i+1)}).act)
+		}
 	}
 	if w.Jobs {
 		repeat((&user{w, "owner"}).actOnJobs)
+	}
+	if w.Careless {
+		repeat((&user{w, "careless"}).actCarelessly)
+		injecting.Go(func() { w.sleep(carelessPeriod) })
 	}
 	for _, f := range faults {
 		injecting.Go(func() {

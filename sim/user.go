@@ -77,11 +77,11 @@ func (w *world) createNetwork(p structs.ProjectID, id structs.NetworkID, sub str
 	pool networks.AddressRange) {
 	own := networks.Resource{ProjectID: p}
 	create(w, "network", networks.NetworkCreate, &networks.NetworkCreateRequest{Networks: []networks.Network{
-		{Resource: own, ID: id, Type: networks.TypeVXLAN, MTU: 1450}}},
+		{Resource: own, ID: id, Type: networks.TypeVXLAN, MTU: 1450, External: id == publicNetwork}}},
 		func(r state.Reader) bool { return networks.GetNetwork(r, id) != nil })
 	create(w, "subnet", networks.SubnetCreate, &networks.SubnetCreateRequest{Subnets: []networks.Subnet{
 		{Resource: own, ID: sub, NetworkID: id, CIDR: netip.PrefixFrom(pool.First, 24).Masked(),
-			Pools: []networks.AddressRange{pool}}}},
+			Gateway: pool.First.Prev(), Pools: []networks.AddressRange{pool}}}},
 		func(r state.Reader) bool { return networks.GetSubnet(r, sub) != nil })
 }
 

@@ -36,7 +36,8 @@ func TestSeedsKeepTheInvariants(t *testing.T) {
 	missing := map[string]bool{"lost a write that was not synced": true, "is down, epoch": true,
 		"Quota exceeded": true, "succeeded: step arrive": true, "succeeded: step return": true,
 		"succeeded: step unplug": true, "step fence": true, "undoing: step": true, "is off at": true,
-		"of shop is successful": true, "slot pg-vm-0 is available": true, "is complete with": true}
+		"of shop is successful": true, "slot pg-vm-0 is available": true, "is complete with": true,
+		"its guest stays": true}
 	seeds := uint64(200)
 	if testing.Short() {
 		seeds = 50
@@ -88,10 +89,31 @@ func TestLogsDoNotChangeTheRun(t *testing.T) {
 	}
 }
 
+// The careless administrator finds what the old logic of jobs has lost.
+func TestLossesOfJobsAreFound(t *testing.T) {
+	testtool.Slow(t)
+	t.Parallel()
+	requireFound(t, oldfault.DestroysFirst, "-careless", "^successor-possible:.*its image is gone")
+	requireFound(t, oldfault.DestroysFirst, "-careless", "^successor-possible:.*no host is in its zone")
+	requireFound(t, oldfault.RevertErases, "-careless", "^revert-keeps:")
+}
+
+// requireFound wants a seed that passes, and that has a violation which matches a pattern with an old fault.
+func requireFound(t *testing.T, fault oldfault.Fault, flag, pattern string) {
+	const seeds = 500
+	want := regexp.MustCompile(pattern)
+	for r := range simulator.RunAll(t.Context(), 1, seeds, flag, fmt.Sprint("-old-fault=", fault)) {
+		if r.Err != nil && want.MatchString(r.Err.Error()) && simulator.Run(t.Context(), r.Seed, flag).Err == nil {
+			t.Logf("seed %d: %v", r.Seed, r.Err)
+			return
+		}
+	}
+	t.Errorf("%d seeds did not find %s with %s", seeds, pattern, fault)
+}
+
 func TestOldFaultsAreFound(t *testing.T) {
 	testtool.Slow(t)
 	t.Parallel()
-	const seeds = 500
 	for fault, invariants := range map[oldfault.Fault]string{
 		oldfault.NoSelfFencing:    "one-running-guest",
 		oldfault.EmptyDiskVotes:   "reads-never-go-back|no-write-lost|same-state",
@@ -101,19 +123,11 @@ func TestOldFaultsAreFound(t *testing.T) {
 		oldfault.GroupsMissMoves:  "groups-keep-policy",
 	} {
 		t.Run(string(fault), func(t *testing.T) {
-			want := regexp.MustCompile("^(" + invariants + "):")
 			kinds := "-fault="
 			if fault == oldfault.NoSelfFencing {
 				kinds += "isolation" // the mix of all kinds finds it, too, but can take a hundred seeds
 			}
-			for r := range simulator.RunAll(t.Context(), 1, seeds, kinds, fmt.Sprint("-old-fault=", fault)) {
-				if r.Err != nil && want.MatchString(r.Err.Error()) &&
-					simulator.Run(t.Context(), r.Seed, kinds).Err == nil {
-					t.Logf("seed %d: %v", r.Seed, r.Err)
-					return
-				}
-			}
-			t.Errorf("%d seeds did not find the fault", seeds)
+			requireFound(t, fault, kinds, "^("+invariants+"):")
 		})
 	}
 }

@@ -18,6 +18,7 @@ func main() {
 	flag.BoolVar(&o.Logs, "logs", false, "add the logs of the agents to the trace")
 	flag.StringVar(&o.Fault, "fault", "", "inject only faults of this `kind`")
 	flag.BoolVar(&o.Jobs, "jobs", false, "run jobs, whatever the seed")
+	flag.BoolVar(&o.Careless, "careless", false, "add jobs and a careless administrator, whatever the seed")
 	old := flag.String("old-fault", "", "put the old fault with this `name` back")
 	flag.Parse()
 	if *old != "" {

@@ -25,7 +25,8 @@ func main() {
 
 func run(args []string) error {
 	if len(args) == 0 {
-		return errors.New("usage: simulate COUNT|FIRST-LAST [-logs] [-jobs] [-fault NAME] [-old-fault NAME]")
+		return errors.New("usage: simulate COUNT|FIRST-LAST [-logs] [-jobs] [-careless] [-fault NAME] " +
+			"[-old-fault NAME]")
 	}
 	first, last, err := parseSeeds(args[0])
 	if err != nil {
@@ -47,10 +48,13 @@ func run(args []string) error {
 		fmt.Print(r.Trace)
 		return r.Err
 	}
-	failed := 0
+	failed, excused := 0, 0
 	for r := range simulator.RunAll(ctx, first, last, args[1:]...) {
 		if ctx.Err() != nil {
 			return fmt.Errorf("interrupted at seed %d", r.Seed)
+		}
+		if strings.Contains(r.Trace, "EXCUSED") {
+			excused++
 		}
 		if r.Err != nil {
 			failed++
@@ -59,6 +63,7 @@ func run(args []string) error {
 			}
 		}
 	}
+	fmt.Printf("%d seeds had a second guest on a host that an operator had wrongly declared off\n", excused)
 	if failed > 0 {
 		return fmt.Errorf("%d of %d seeds failed, their traces are in %s", failed, last-first+1, traceDir)
 	}

@@ -17,12 +17,14 @@ import (
 // The files are not synced, because builds wait for them and an operator can do without one.
 type origins struct {
 	dir string // "" keeps nothing
+	// unused has the time since which prune has found no guest for a file. The clock of files may jump.
+	unused map[string]time.Time
 }
 
 // originGrace keeps the origin of a guest whose work arrived after the guests were listed.
 const originGrace = 10 * time.Minute
 
-func (o origins) path(id structs.InstanceID) string {
+func (o *origins) path(id structs.InstanceID) string {
 	return filepath.Join(o.dir, filepath.Base(string(id)))
 }
 
@@ -32,8 +34,8 @@ const arrivalSuffix = ".arrival"
 // arrivalGrace is longer than a live migration may take.
 const arrivalGrace = 2 * time.Hour
 
-// write records the instance of a piece of work. It keeps a slot that Contradicts the work's, and reports that.
-func (o origins) write(w instances.Work) (contradicts bool, err error) {
+// write records the instance of a piece of work. It keeps a slot that Contradicts the work's.
+func (o *origins) write(w instances.Work) (err error) {
 	ins := w.Instance
 	origin := &instances.GuestOrigin{Name: ins.Name, ProjectID: ins.ProjectID, UserID: ins.UserID,
 		FlavorID: ins.Flavor.ID, Flavor: ins.Flavor.Name, Slot: w.Slot}
@@ -45,8 +47,7 @@ func (o origins) write(w instances.Work) (contradicts bool, err error) {
 	}
 	op, old := cmp.Or(w.Operation, &instances.Operation{}), o.read(ins.ID)
 	newGuest := op.Kind == instances.OpRebuild || (op.DestID != "" && op.DestID == op.HostID)
-	contradicts = old != nil && !newGuest && old.Slot.Contradicts(w.Slot)
-	if contradicts {
+	if old != nil && !newGuest && old.Slot.Contradicts(w.Slot) {
 		origin.Slot = old.Slot
 	}
 	if !reflect.DeepEqual(old, origin) {
@@ -61,10 +62,10 @@ func (o origins) write(w instances.Work) (contradicts bool, err error) {
 	default:
 		o.endArrival(ins.ID)
 	}
-	return contradicts, err
+	return err
 }
 
-func (o origins) save(path string, record any) error {
+func (o *origins) save(path string, record any) error {
 	data, err := structs.Encode(record)
 	if err != nil {
 		return err
@@ -73,7 +74,7 @@ func (o origins) save(path string, record any) error {
 }
 
 // arrivals returns the guests that live migrations may yet bring.
-func (o origins) arrivals() (all []instances.Arrival) {
+func (o *origins) arrivals() (all []instances.Arrival) {
 	files, _ := os.ReadDir(o.dir) // it is missing before the first guest
 	for _, f := range files {
 		if !strings.HasSuffix(f.Name(), arrivalSuffix) {
@@ -89,14 +90,14 @@ func (o origins) arrivals() (all []instances.Arrival) {
 }
 
 // endArrival records that a guest has arrived, or never will.
-func (o origins) endArrival(id structs.InstanceID) {
+func (o *origins) endArrival(id structs.InstanceID) {
 	if o.dir != "" {
 		_ = os.Remove(o.path(id) + arrivalSuffix) // prune removes what is left
 	}
 }
 
 // read returns nil for a missing or damaged file.
-func (o origins) read(id structs.InstanceID) *instances.GuestOrigin {
+func (o *origins) read(id structs.InstanceID) *instances.GuestOrigin {
 	if o.dir == "" {
 		return nil
 	}
@@ -108,7 +109,7 @@ func (o origins) read(id structs.InstanceID) *instances.GuestOrigin {
 }
 
 // prune removes the origins of guests that the host does not have.
-func (o origins) prune(guests []instances.Guest) {
+func (o *origins) prune(guests []instances.Guest) {
 	files, _ := os.ReadDir(o.dir) // it is missing before the first guest
 	has := map[string]bool{}
 	for _, g := range guests {
@@ -117,6 +118,8 @@ func (o origins) prune(guests []instances.Guest) {
 	for _, a := range o.arrivals() {
 		has[string(a.Guest.InstanceID)] = true
 	}
+	before := o.unused
+	o.unused = map[string]time.Time{}
 	for _, f := range files {
 		if has[f.Name()] {
 			continue
@@ -125,7 +128,8 @@ func (o origins) prune(guests []instances.Guest) {
 		if strings.HasSuffix(f.Name(), arrivalSuffix) {
 			grace = arrivalGrace
 		}
-		if info, err := f.Info(); err == nil && time.Since(info.ModTime()) > grace {
+		o.unused[f.Name()] = cmp.Or(before[f.Name()], time.Now())
+		if time.Since(o.unused[f.Name()]) > grace {
 			_ = os.Remove(filepath.Join(o.dir, f.Name())) // the next reconciliation tries again
 		}
 	}
@@ -136,29 +140,21 @@ func (h *Host) keepOrigin(w instances.Work) {
 	if h.origins.dir == "" || w.Instance == nil {
 		return
 	}
-	contradicts, err := h.origins.write(w)
-	if contradicts {
-		h.reportOrigin(w.Instance.ID)
-	}
-	if err != nil {
+	if err := h.origins.write(w); err != nil {
 		h.c.logger.Warn("cannot record the name and owner of a guest", "host", h.cfg.Name, "instance_id", w.Instance.ID,
 			"error", err)
 	}
 }
 
-// reportOrigin adds the origin of a guest to the host's reports. It returns false if they have it already.
-func (h *Host) reportOrigin(id structs.InstanceID) bool {
-	_, reported := h.orphans.LoadOrStore(id, true)
-	if !reported && h.origins.read(id) != nil {
-		h.wantReconcile()
-	}
-	return !reported
-}
-
-// orphanOrigin returns the origin of a guest after reportOrigin, and otherwise nil.
-func (h *Host) orphanOrigin(id structs.InstanceID) *instances.GuestOrigin {
-	if _, orphan := h.orphans.Load(id); !orphan {
+// reportedOrigin returns the origin of a guest that the cluster has called an orphan, and otherwise nil. Except
+// in routine reports it also returns that of a job's guest, which a restored state needs at once.
+func (h *Host) reportedOrigin(id structs.InstanceID, routine bool) *instances.GuestOrigin {
+	_, orphan := h.orphans.Load(id)
+	if routine && !orphan {
 		return nil
 	}
-	return h.origins.read(id)
+	if origin := h.origins.read(id); origin != nil && (orphan || origin.Slot != nil) {
+		return origin
+	}
+	return nil
 }

@@ -86,12 +86,12 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 		req.Guests = append(req.Guests, instances.Guest{
 			InstanceID: id, Generation: max(st.Generation, tasks[id].Generation()), Busy: tasks[id] != nil,
 			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB,
-			Origin: h.orphanOrigin(id)})
+			Origin: h.reportedOrigin(id, routine)})
 	}
 	for id, t := range tasks { // guests that are being created
 		if byID[id] == nil {
 			req.Guests = append(req.Guests, instances.Guest{InstanceID: id, Generation: t.Generation(),
-				Origin: h.orphanOrigin(id)})
+				Origin: h.reportedOrigin(id, routine)})
 		}
 	}
 	for _, a := range arrivals {
@@ -198,9 +198,12 @@ func (h *Host) restoreImages(files []string, known []instances.Work) {
 
 // warnOrphan notes and logs an orphan, once in the life of this process.
 func (h *Host) warnOrphan(what string, id structs.InstanceID, fields ...any) {
-	if h.reportOrigin(id) {
+	if _, logged := h.orphans.LoadOrStore(id, true); !logged {
 		h.c.logger.Warn(what+": adopt or remove it with `kilonova host orphans`",
 			append([]any{"host", h.cfg.Name, "instance_id", id}, fields...)...)
+		if h.origins.read(id) != nil {
+			h.wantReconcile() // the next request has the origin
+		}
 	}
 }
 

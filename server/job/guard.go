@@ -44,7 +44,7 @@ func (s *Service) newGuard(ctx context.Context, v *view, before, pauses map[mark
 // check is preflight.try for any task. A refusal holds for a pause, after which the job gets another turn.
 func (g *guard) check(slot *jobs.Slot, version uint64, task jobs.Task) (jobs.Task, error) {
 	ins := instances.GetInstance(g.view.rd, slot.InstanceID)
-	failedBuild := ins.LaunchedAt.IsZero() && ins.VM == instances.VMError
+	failedBuild := ins != nil && ins.LaunchedAt.IsZero() && ins.VM == instances.VMError
 	switch {
 	case task < jobs.TaskReboot, oldfault.On(oldfault.DestroysFirst):
 		return task, nil
@@ -80,7 +80,7 @@ func (g *guard) try(slot *jobs.Slot, version uint64, task jobs.Task) (jobs.Task,
 	if errs := g.refused[group]; len(errs) == maxRefused {
 		return task, errs[maxRefused-1]
 	}
-	task, err = p.try(g.ctx, slot, version, task, g.view.mayReplace(slot, version))
+	task, err = p.try(g.ctx, slot, version, task, task == jobs.TaskUpdate && g.view.mayReplace(slot, version))
 	if err != nil {
 		g.refused[group] = append(g.refused[group], err)
 	}

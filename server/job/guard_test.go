@@ -215,6 +215,33 @@ func TestGuestThatCannotBeReplacedIsStarted(t *testing.T) {
 	})
 }
 
+func TestReplacementKeepsItsVersionWhileTheNextIsImpossible(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(1, "1", "0")
+		c.settle(spec)
+		first := c.instance(0).ID
+		spec.Groups[0].Constraints = []api.ConstraintSpec{{Attribute: "zone", Values: []string{"nowhere"}}}
+		c.run(spec)
+		c.replaceAll()
+		c.pass(time.Minute)
+		c.requireStates(available)
+		require.NotEqual(t, first, c.instance(0).ID)
+		require.Equal(t, []uint64{1}, c.versions())
+	})
+}
+
+func TestGuestThatNeitherStartsNorCanBeReplacedRests(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.settle(shopOf(1))
+		c.deleteImage(diskID)
+		c.fail = func(*instances.Operation) string { return "no" }
+		c.powerOff(0)
+		c.pass(10 * time.Minute)
+		require.Contains(t, c.slots()[0].Reason, "Can not find requested image")
+		c.requireQuiet()
+	})
+}
+
 func TestChecksNeedAHostThatRunsThem(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.settle(shopOf(1))

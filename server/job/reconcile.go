@@ -252,6 +252,9 @@ func (s situation) run() step {
 	case (s.Task == jobs.TaskAdjust || s.Task == jobs.TaskUpdate) && s.stoppedByUser():
 		return s.become(jobs.SlotStarting, "").with(start)
 	case s.Restarts >= s.spec.Repair.Restarts:
+		if last := s.newest(); last != nil && last.Kind == instances.OpStart && last.Status == instances.OpFailed {
+			return s.mendByReplacement("its guest does not start")
+		}
 		if _, err := s.guard.check(s.Slot, s.Version, jobs.TaskReplace); err != nil {
 			return s.mendByStart("its guest is off, and will be started; a replacement would fail: " + reasonOf(err))
 		}

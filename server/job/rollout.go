@@ -335,7 +335,7 @@ func (o *rollout) fillSlot(m member) {
 		m.status.State, m.status.Reason = jobs.SlotPending, "it goes when the deployment has succeeded"
 	case !m.outdated:
 		o.fill(m.step, o.version.Number)
-	case o.deploying() && o.room > 0 && !o.surplus(m):
+	case o.deploying() && o.room > 0 && !o.surplus(m) && o.takesVersion(m.slot):
 		o.room--
 		o.fill(m.step, o.version.Number)
 	case m.slot.Version > 0:
@@ -347,6 +347,16 @@ func (o *rollout) fillSlot(m member) {
 	}
 }
 
+// takesVersion reports whether an empty slot can get the job's version. If it cannot, it must not wait for that:
+// its guest may have been deleted for a successor of its own version.
+func (o *rollout) takesVersion(slot *jobs.Slot) bool {
+	if slot.Version == 0 {
+		return true
+	}
+	_, err := o.guard.check(slot, o.version.Number, jobs.TaskReplace)
+	return err == nil
+}
+
 // change adds a change of a slot to the request if it may be made now. c may be nil.
 func (o *rollout) change(m member, c *jobs.Change) bool {
 	if c == nil || len(o.request.Changes) >= maxSteps || c.Task != jobs.NoTask && m.stuck() {
@@ -354,6 +364,9 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 	}
 	if c == m.update && (!o.deploying() || o.room <= 0 ||
 		m.slot.Task == jobs.TaskMove || m.slot.Task == jobs.TaskReboot) {
+		return false
+	}
+	if m.slot.Task == jobs.TaskReplace && m.slot.State != jobs.SlotBlocked { // fillSlot chooses its next version
 		return false
 	}
 	// A change in service takes no budget, but its guest may fail its checks.

@@ -171,7 +171,7 @@ type Guest struct {
 	// Hardware is what the guest has of its host, which may be nothing. It is nil if the host does not
 	// know that.
 	Hardware *hardware.Assignment `codec:"hw,omitempty" since:"10,drop"`
-	// Origin is set for an orphan, and for a guest whose slot Contradicts the state, if its host has a record.
+	// Origin is set for an orphan, and at times for the guest of a job, if its host has a record of it.
 	Origin *GuestOrigin `codec:"o,omitempty" since:"10,drop"`
 }
 

@@ -51,10 +51,15 @@ func (s *Slot) Rival(r state.Reader) *instances.Orphan {
 	if state.IndexOffset(r) == 0 {
 		return nil
 	}
-	// An orphan without an origin can be the guest of any slot. Hosts send origins with their second report.
-	for _, o := range slices.AppendSeq(s.orphans(r), instances.OrphansHolding(r, "", "")) {
-		known := instances.GetInstance(r, o.Guest.InstanceID) != nil
-		if o.Guest.InstanceID != s.InstanceID && (o.Guest.Origin != nil || !known) && mayRun(r, o) {
+	for _, o := range s.orphans(r) {
+		if o.Guest.InstanceID != s.InstanceID && mayRun(r, o) {
+			return o
+		}
+	}
+	// An unknown guest without an origin can be that of any job that is older than its discovery.
+	for o := range instances.OrphansHolding(r, "", "") {
+		unknown := instances.GetInstance(r, o.Guest.InstanceID) == nil
+		if unknown && o.CreateIndex > Get(r, s.Key).CreateIndex && mayRun(r, o) {
 			return o
 		}
 	}

@@ -110,6 +110,7 @@ func (w *world) replay(log []*raft.Log) replayed {
 	})
 	w.losses.reset()
 	machine, states := consensus.NewMachine(store), replayed{0: store.Snapshot()}
+	left := map[leftHost]bool{}
 	for _, l := range log {
 		if l.Index%200 == 0 {
 			seeded.Collect()
@@ -123,7 +124,7 @@ func (w *world) replay(log []*raft.Log) replayed {
 		states[r.Index()] = r
 		w.verify(appliedOnce, w.ledger.applied(l.Data, results))
 		w.verify(claimsMatch, atIndex(r.Index(), checkClaims(r)))
-		w.verify(groupsHold, atIndex(r.Index(), checkGroups(r)))
+		w.verify(groupsHold, atIndex(r.Index(), checkGroups(r, left)))
 		w.verify(quotaMatches, atIndex(r.Index(), cmp.Or(checkQuota(r, project), checkQuota(r, jobProject))))
 		w.verify(addressesUnique, atIndex(r.Index(), checkAddresses(r)))
 		w.verify(portsFollow, atIndex(r.Index(), checkPorts(r)))

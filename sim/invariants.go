@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
@@ -105,7 +106,14 @@ func checkClaims(r state.Reader) error {
 	return nil
 }
 
-func checkGroups(r state.Reader) error {
+// leftHost is a host that an affinity group has had to leave. Members stay there if it returns before they move.
+type leftHost struct {
+	group structs.ServerGroupID
+	host  structs.HostID
+}
+
+// checkGroups checks the policies of server groups, and adds to left.
+func checkGroups(r state.Reader, left map[leftHost]bool) error {
 	for g := range instances.AllServerGroups(r) {
 		members, placed := map[structs.HostID][]structs.InstanceID{}, 0
 		for ins := range instances.GroupMembers(r, g.ID) {
@@ -117,7 +125,10 @@ func checkGroups(r state.Reader) error {
 				placed++
 			}
 			for _, h := range hosts {
-				if h == "" || slices.Contains(members[h], ins.ID) {
+				if g.Policy == instances.PolicyAffinity && moves.MustLeave(r, ins, h) {
+					left[leftHost{g.ID, h}] = true
+				}
+				if h == "" || left[leftHost{g.ID, h}] || slices.Contains(members[h], ins.ID) {
 					continue
 				}
 				members[h] = append(members[h], ins.ID)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -13,6 +14,14 @@ type serverGroup struct {
 	policy  instances.ServerGroupPolicy
 	perHost int64                // maximum number of members per host, for anti-affinity
 	others  instances.GroupHosts // including the placements of the running Place
+	// followers is what the members need that must leave their hosts, and will join the others. It is zero
+	// if an administrator has named the host.
+	followers instances.Resources
+}
+
+// leads reports whether the request chooses the new host of an affinity group.
+func (g *serverGroup) leads() bool {
+	return len(g.others.Members) == 0 && g.followers != instances.Resources{}
 }
 
 func (s *Scheduler) serverGroup(r *Request) serverGroup {
@@ -25,8 +34,13 @@ func (s *Scheduler) serverGroup(r *Request) serverGroup {
 	}
 	out := serverGroup{policy: g.Policy, perHost: g.PerHost()}
 	for ins := range instances.GroupMembers(s.reader, g.ID) {
-		if ins.ID != r.InstanceID {
-			out.others.Add(s.heldHosts(ins))
+		if ins.ID == r.InstanceID {
+			continue
+		}
+		hosts := moves.BindingHosts(s.reader, g, ins, s.heldHosts(ins))
+		out.others.Add(hosts)
+		if len(hosts) == 0 && ins.HostID != "" && r.Host == "" {
+			out.followers = out.followers.Add(ResourcesWith(&ins.Flavor, ins.Assignment(s.reader)))
 		}
 	}
 	return out
@@ -49,15 +63,23 @@ func (antiAffinityFilter) why(q *query, h *candidate) string {
 }
 
 // affinityFilter is Nova's ServerGroupAffinityFilter. The host must have a member of the group
-// that does not move, unless no member has a host yet.
+// that does not move, unless no member has a host yet. The new host of a group needs room for all of it.
 type affinityFilter struct{}
 
 func (affinityFilter) name() string { return "ServerGroupAffinityFilter" }
 func (affinityFilter) applies(q *query) bool {
-	return q.servers.policy == instances.PolicyAffinity && len(q.servers.others.Members) > 0
+	return q.servers.policy == instances.PolicyAffinity && (len(q.servers.others.Members) > 0 || q.servers.leads())
 }
-func (affinityFilter) pass(q *query, h *candidate) bool { return q.servers.others.Joins(h.host.ID) }
+func (affinityFilter) pass(q *query, h *candidate) bool {
+	if q.servers.leads() {
+		return q.Resources.Add(q.servers.followers).Fits(h.free)
+	}
+	return q.servers.others.Joins(h.host.ID)
+}
 func (affinityFilter) why(q *query, h *candidate) string {
+	if q.servers.leads() {
+		return fmt.Sprintf("has no room for all members of server group %s, which must follow", q.ServerGroup)
+	}
 	if q.servers.others.Members[h.host.ID] > 0 {
 		return fmt.Sprintf("has only a member of server group %s whose move has not ended", q.ServerGroup)
 	}

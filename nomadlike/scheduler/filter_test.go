@@ -105,24 +105,24 @@ func TestPlacementFilters(t *testing.T) {
 		{name: "host in other case", request: func(r *Request) { r.Host = "HOST-1" }},
 		{name: "avoided", request: func(r *Request) { r.Avoid = []structs.HostID{"x", hostNo(1).ID} },
 			refused: "AvoidHosts", why: "host-1: the operation has failed on this host before"},
-		{name: "its own host", request: moves(Move{Source: hostNo(1).ID}), refused: "MoveHosts",
+		{name: "its own host", request: moving(Move{Source: hostNo(1).ID}), refused: "MoveHosts",
 			why: "host-1: the instance is there already"},
-		{name: "its own host will do", request: moves(Move{Source: hostNo(1).ID, SameHost: true})},
+		{name: "its own host will do", request: moving(Move{Source: hostNo(1).ID, SameHost: true})},
 		{name: "its own host cannot", host: func(h *instances.Host) { h.Methods = []string{"Pause"} },
-			request: moves(Move{Source: hostNo(1).ID, SameHost: true}),
+			request: moving(Move{Source: hostNo(1).ID, SameHost: true}),
 			refused: "MoveHosts",
 			why:     "host-1: its driver fake cannot change an instance's flavor where it is (Resize)"},
 		{name: "its own host has its room", used: instances.Resources{MemoryMiB: 16000},
-			request: moves(Move{Source: hostNo(1).ID, SameHost: true, Holds: instances.Resources{
+			request: moving(Move{Source: hostNo(1).ID, SameHost: true, Holds: instances.Resources{
 				VCPUs: 1, MemoryMiB: 1000, DiskGiB: 1}})},
-		{name: "another driver", request: moves(Move{Source: "x", Carries: true, Driver: "libvirt"}),
+		{name: "another driver", request: moving(Move{Source: "x", Carries: true, Driver: "libvirt"}),
 			refused: "MoveHosts",
 			why:     "host-1: its driver is fake, the instance's host has libvirt"},
 		{name: "a driver that cannot take it", host: func(h *instances.Host) { h.Methods = []string{"Pause"} },
-			request: moves(Move{Source: "x", Carries: true, Driver: "fake", Needs: "ImportDisks"}),
+			request: moving(Move{Source: "x", Carries: true, Driver: "fake", Needs: "ImportDisks"}),
 			refused: "MoveHosts",
 			why:     "host-1: its driver fake cannot take an instance from another host (ImportDisks)"},
-		{name: "a driver that cannot give it", request: moves(Move{Source: "x", Driver: "fake"}), refused: "MoveHosts",
+		{name: "a driver that cannot give it", request: moving(Move{Source: "x", Driver: "fake"}), refused: "MoveHosts",
 			why: "host-1: the driver fake of the instance's host cannot give it to another host"},
 		{name: "trait", request: specs("trait:COMPUTE_X", "required", "trait:COMPUTE_Y", "forbidden")},
 		{name: "trait missing", request: specs("trait:COMPUTE_Y", "required"), refused: "PlacementTraits",
@@ -378,4 +378,4 @@ func TestResourcesOf(t *testing.T) {
 	require.Equal(t, instances.Resources{VCPUs: 0, MemoryMiB: 128, DiskGiB: 13}, ResourcesOf(&f))
 }
 
-func moves(m Move) func(*Request) { return func(r *Request) { r.Move = &m } }
+func moving(m Move) func(*Request) { return func(r *Request) { r.Move = &m } }

@@ -51,6 +51,9 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 		case sameHostFilter: // like affinityFilter, it refuses all hosts but the exceptions
 			needs, exceptions = append(needs, 's'), append(exceptions, q.hints.sameHosts...)
 		case affinityFilter:
+			if q.servers.leads() { // the verdicts depend on the size of the group
+				return kind{}, nil, false
+			}
 			needs = append(needs, 'a')
 		case typeAffinityFilter:
 			needs = appendString(append(needs, 't'), string(q.FlavorID))

@@ -361,9 +361,7 @@ func TestDrainPlanWritesNothingAndTheClusterAcceptsIt(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, before, c.bytes())
 
-		for _, host := range plan.Hosts {
-			c.setDisabled(host, true)
-		}
+		c.drain(spec) // no leader carries it out
 		for _, host := range plan.Hosts {
 			items := slices.SortedFunc(moves.Items(plan.After, host), func(a, b *moves.Item) int {
 				return int(a.ModifyIndex) - int(b.ModifyIndex)

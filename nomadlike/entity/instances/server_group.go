@@ -181,8 +181,10 @@ func (g *GroupHosts) Add(hosts []structs.HostID) {
 func (g *GroupHosts) Joins(h structs.HostID) bool { return len(g.Members) == 0 || g.settled[h] }
 
 // GroupRefuses returns why an instance's server group does not let it onto a host, or "". It is for
-// the plan applier, because two placements can each be right alone.
-func GroupRefuses(tx *state.Txn, ins *Instance, h *Host) string {
+// the plan applier, because two placements can each be right alone. binding returns those of a member's
+// held hosts that count for the group.
+func GroupRefuses(tx *state.Txn, ins *Instance, h *Host,
+	binding func(state.Reader, *ServerGroup, *Instance, []structs.HostID) []structs.HostID) string {
 	if ins.ServerGroupID == "" {
 		return ""
 	}
@@ -196,7 +198,7 @@ func GroupRefuses(tx *state.Txn, ins *Instance, h *Host) string {
 		switch {
 		case m.ID == ins.ID:
 		case countsMoves:
-			others.Add(m.HeldHosts(tx))
+			others.Add(binding(tx, g, m, m.HeldHosts(tx)))
 		case m.HostID != "":
 			others.Add([]structs.HostID{m.HostID})
 		}

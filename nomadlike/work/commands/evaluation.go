@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -56,7 +57,8 @@ func applyPlacement(tx *state.Txn, settings *settings.ClusterSettings, p *instan
 	if ins.PinnedZone != "" && ins.PinnedZone != h.Zone && (ins.RequestedHost == "" || operation.Moves(op.Kind)) {
 		return instances.PlacementResult{Reason: "the host is no longer in zone " + ins.PinnedZone}
 	}
-	if why := cmp.Or(instances.GroupRefuses(tx, ins, h), jobs.Refuses(tx, ins.ID, h)); why != "" {
+	why := cmp.Or(instances.GroupRefuses(tx, ins, h, moves.BindingHosts), jobs.Refuses(tx, ins.ID, h))
+	if why != "" {
 		return instances.PlacementResult{Reason: why}
 	}
 	flavor := cmp.Or(op.Args.NewFlavor, &ins.Flavor)

@@ -44,6 +44,8 @@ func (t *turn) followInstance(k *task) {
 		k.wait("", fmt.Sprintf("it waits for operation %s (%s)", ins.OperationID, op.Kind))
 	case unconfirmed && moves.GetDrain(t.rd, m.SourceID).Active() && t.confirms(m):
 		k.wait("", "it waits for the drain of host "+m.Source)
+	case ins.VM == instances.VMResized && t.jobUpdates(ins):
+		k.wait("", "it waits until its job has confirmed or reverted its resize")
 	case ins.VM == instances.VMResized && m.Open():
 		k.become(moves.Stays, fmt.Sprintf("its %s waits for `kilonova instance resize -confirm` or -revert", m.Type))
 	case ins.HostID != t.host.ID:
@@ -58,6 +60,12 @@ func (t *turn) followInstance(k *task) {
 func (k *task) wait(job, reason string) {
 	k.become(moves.Waiting, reason)
 	k.Job = job
+}
+
+// jobUpdates reports whether the job of an instance is resizing or rebuilding it, and the drain still waits for jobs.
+func (t *turn) jobUpdates(ins *instances.Instance) bool {
+	slot := jobs.SlotOf(t.rd, ins.ID)
+	return slot != nil && slot.Task == jobs.TaskUpdate && !t.overdue
 }
 
 // confirms reports whether the drain of a migration's source has not given up on its confirmation.

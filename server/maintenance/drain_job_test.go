@@ -166,3 +166,22 @@ func TestDrainWaitsForTheEndOfABatch(t *testing.T) {
 		require.Equal(t, lasts, left[0].InstanceID)
 	})
 }
+
+func TestDrainWaitsForTheResizeOfAJob(t *testing.T) {
+	inCloud(t, threeHosts, func(t *testing.T, c *cloud) {
+		s := c.runJob("service", api.GroupSpec{Count: new(1)})
+		propose(c, instances.FlavorCreate, &instances.FlavorCreateRequest{Flavor: instances.Flavor{ID: "2",
+			Name: "large", VCPUs: 1, MemoryMiB: 2048, RootGiB: 1, Public: true}})
+		c.hold = func(op *instances.Operation) bool { return op.Step == instances.StepImport }
+		_, err := s.Run(ctx, alice, &api.JobSpec{Name: "shop", Type: "service",
+			Groups: []api.GroupSpec{{Name: "web", Flavor: "large", Image: "disk", Count: new(1)}}}, "")
+		require.NoError(t, err)
+		c.pass(30 * time.Second)
+		require.Len(t, c.migrations(), 1)
+		c.lead(c.KeepDrains)
+		c.drain(DrainSpec{})
+		c.hold = nil
+		c.pass(time.Minute)
+		c.requireDrain(moves.DrainComplete)
+	})
+}

@@ -315,7 +315,7 @@ func TestCutOff(t *testing.T) {
 	require.Contains(t, w.finish(op).Error, "host a is down")
 	_, err := commands.OperationCreate.Propose(callContext(t), w.srv, &instances.OperationCreateRequest{
 		Operation: instances.Operation{ID: "x", InstanceID: kept, Kind: instances.OpStop}})
-	require.ErrorContains(t, err, "its host a is down")
+	require.ErrorContains(t, err, "its host is down")
 	w.operate(deleted, instances.OpDelete)
 	w.untilVM(deleted, instances.VMDeleted)
 	require.NotNil(t, first.guest(deleted))

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // guestCallTimeout limits calls to a host while a user is waiting for the response.
@@ -18,8 +17,7 @@ func callHostOf[Resp any](ctx context.Context, s *Server, ins *instances.Instanc
 	req any) (*Resp, error) {
 	h := instances.GetHost(s.store.Snapshot(), ins.HostID)
 	if h == nil || h.Status == instances.HostDown {
-		return nil, structs.Errorf(structs.KindConflict, "Instance %s is not ready: its host %s is down", ins.ID,
-			ins.Host)
+		return nil, instances.HostIsDown(ins.ID)
 	}
 	return callHost[Resp](ctx, s, h.ID, guestCallTimeout, method, req)
 }

@@ -46,7 +46,7 @@ var usualCodes = map[structs.Kind]string{
 	structs.KindNotSupported: "UnsupportedOperation",
 }
 
-// downHost is the part of the state machine's refusal that names a host.
+// downHost is the part of the state machine's refusal that names a host before fsm.FormatOwners.
 var downHost = regexp.MustCompile(`its host .* is down`)
 
 // translate gives the error of a service its code. The others get theirs from their status.

@@ -24,3 +24,9 @@ func Busy(action string, running *Operation) error {
 func IsBusy(err error) bool {
 	return structs.IsKind(err, structs.KindConflict) && strings.HasSuffix(err.Error(), busyEnd)
 }
+
+// HostIsDown returns the refusal of a request that needs the host of an instance. Its users must not learn the
+// host's name.
+func HostIsDown(id structs.InstanceID) error {
+	return structs.Errorf(structs.KindConflict, "Instance %s is not ready: its host is down", id)
+}

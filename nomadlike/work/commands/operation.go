@@ -202,7 +202,9 @@ func checkReady(tx *state.Txn, ins *instances.Instance, t *operation.Table) erro
 	h := instances.GetHost(tx, ins.HostID)
 	switch down := h == nil || h.Status == instances.HostDown || t.FromDown && h.ForcedDown; {
 	case down && offloadsFromFencedHost(tx, h, ins, t):
-	case down && !t.FromDown:
+	case down && !t.FromDown && settings.Reached(tx, fsm.FormatOwners):
+		return instances.HostIsDown(ins.ID)
+	case down && !t.FromDown: // the messages of volumes store this text
 		return structs.Errorf(structs.KindConflict, "Instance %s is not ready: its host %s is down", ins.ID, ins.Host)
 	case t.FromDown && !down:
 		if err := t.Check(ins); err != nil {

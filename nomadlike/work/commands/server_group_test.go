@@ -195,3 +195,23 @@ func TestUnconfirmedMoveHoldsBothHosts(t *testing.T) {
 		require.Equal(t, []bool{true}, w.placeAll(more, free), policy)
 	}
 }
+
+func TestAffinityGroupLeavesAFencedHost(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 3)
+	g := w.group(instances.PolicyAffinity, 0)
+	ids := w.members(g, firstHost, firstHost, firstHost)
+	w.lose(firstHost)
+	_, err := w.start(ids[0], instances.OpStop)
+	require.ErrorContains(t, err, "its host is down")
+	more, err := w.createIn(g, 1)
+	require.NoError(t, err)
+	require.Equal(t, []bool{false}, w.placeAll(more, secondHost), "the members may still run")
+
+	w.confirmOff(firstHost)
+	for _, id := range ids {
+		w.mustStart(id, instances.OpEvacuate)
+	}
+	require.Equal(t, []bool{true, false, true}, w.placeAll(ids, secondHost, thirdHost, secondHost))
+	require.Equal(t, w.Bytes(t), w.Replay(t))
+}

@@ -83,7 +83,8 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 		return nil, errTrustedVolume
 	case root != nil:
 		if img != nil && img.Properties[mappingProperty] != "" { // an image of an instance has its settings
-			root = imageOnVolume(img.Properties)
+			root.Properties = imageOnVolume(img.Properties).Properties
+			root.MinMemoryMiB = img.MinMemoryMiB
 		}
 		img, ins.Flavor.RootOnVolume = root, true
 	case img == nil:
@@ -111,7 +112,23 @@ func takeImage(caller policy.Caller, spec *CreateSpec, ins *instances.Instance, 
 		return invalid("Invalid image metadata. Error: Field value %s is invalid", drive)
 	}
 	ins.ImageID, ins.ImageSHA512, ins.ImageProps, ins.ImageMinDisk = img.ID, img.SHA512, img.Properties, img.MinDiskGiB
+	ins.ImageMinMemory = img.MinMemoryMiB
 	return nil
+}
+
+// minMemory returns the memory in MiB that the system of an instance needs. Instances from before
+// fsm.FormatOwners have no copy of that value.
+func minMemory(rd state.Reader, ins *instances.Instance) int64 {
+	img, root := images.GetImage(rd, ins.ImageID), volumes.RootDisk(rd, ins.ID)
+	switch {
+	case ins.ImageMinMemory != 0:
+		return ins.ImageMinMemory
+	case root != nil:
+		return imageOnVolume(root.Volume(rd).ImageMetadata).MinMemoryMiB
+	case img != nil:
+		return img.MinMemoryMiB
+	}
+	return 0
 }
 
 const gibibyte = int64(1) << 30

@@ -56,10 +56,11 @@ func (s *Service) resize(ctx context.Context, caller policy.Caller, id structs.I
 	case ShrinksDisk(&ins.Flavor, f):
 		return invalid("Unable to resize disk down: choose a flavor with a root disk of at least %d GiB and an "+
 			"ephemeral disk of at least %d GiB.", ins.Flavor.LocalRootGiB(), ins.Flavor.EphemeralGiB)
-	}
-	if img := images.GetImage(rd, ins.ImageID); img != nil && img.MinMemoryMiB > f.MemoryMiB {
+	case minMemory(rd, ins) > f.MemoryMiB:
 		return invalid("Flavor's memory is too small for requested image.")
-	} else if img != nil && ins.Flavor.RootGiB == 0 && f.RootGiB > 0 && img.VirtualSize > f.RootGiB*gibibyte {
+	}
+	img := images.GetImage(rd, ins.ImageID)
+	if img != nil && ins.Flavor.RootGiB == 0 && f.RootGiB > 0 && img.VirtualSize > f.RootGiB*gibibyte {
 		return diskTooSmall(f.RootGiB*gibibyte, img.VirtualSize) // the disk is as large as the image
 	}
 	if err := checkHardware(rd, f.HardwareInput(ins.ImageProps)); err != nil {

@@ -90,6 +90,7 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	}
 	op := newOperation(caller, ins, instances.OpRebuild)
 	s.setPassword(&op.Args, op.ID, spec.AdminPassword)
+	minMemoryMiB := img.MinMemoryMiB
 	if ins.Flavor.RootOnVolume {
 		if spec.Reimage {
 			op.Args.ImageID, op.Args.RootOnVolume = img.ID, true
@@ -101,7 +102,8 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 	}
 	return s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op,
 		Rebuild: &instances.InstanceRebuild{ImageID: img.ID, ImageSHA512: img.SHA512, ImageProps: img.Properties,
-			ImageMinDisk: img.MinDiskGiB, Name: spec.Name, Metadata: spec.Metadata, Hostname: spec.Hostname,
+			ImageMinDisk: img.MinDiskGiB, ImageMinMemory: minMemoryMiB,
+			Name: spec.Name, Metadata: spec.Metadata, Hostname: spec.Hostname,
 			DiskConfig: spec.DiskConfig, AccessIPv4: spec.AccessIPv4, AccessIPv6: shortIPv6(spec.AccessIPv6),
 			Files: spec.Files, SetDescription: spec.Description.Set, Description: spec.Description.Value,
 			SetKey: spec.KeyName.Set, KeyName: spec.KeyName.Value, PublicKeys: keys,

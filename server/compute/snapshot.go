@@ -124,8 +124,6 @@ func (s *Service) newImage(rd state.Reader, ins *instances.Instance, name string
 	img := &images.Image{ID: structs.ImageID(nomadlike.NewUUID()), Name: strings.TrimSpace(name),
 		ProjectID: ins.ProjectID, Visibility: "private", Status: images.ImageQueued, ContainerFormat: "bare",
 		DiskFormat: "qcow2", MinDiskGiB: ins.Flavor.RootGiB, Properties: properties, CreatedAt: now, UpdatedAt: now}
-	if from := images.GetImage(rd, ins.ImageID); from != nil {
-		img.MinMemoryMiB = from.MinMemoryMiB
-	}
+	img.MinMemoryMiB = minMemory(rd, ins)
 	return img
 }

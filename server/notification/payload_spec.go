@@ -68,7 +68,8 @@ func (c *translation) imagePayload(ins *instances.Instance) any {
 	}
 	data := map[string]any{"id": string(ins.ImageID), "name": nil, "owner": nil, "checksum": nil,
 		"container_format": nil, "disk_format": nil, "created_at": nil,
-		"updated_at": nil, "direct_url": nil, "min_disk": ins.ImageMinDisk, "min_ram": 0, "protected": nil, "size": nil,
+		"updated_at": nil, "direct_url": nil, "min_disk": ins.ImageMinDisk, "min_ram": ins.ImageMinMemory,
+		"protected": nil, "size": nil,
 		"status": nil, "tags": nil,
 		"virtual_size": nil, "visibility": nil, "properties": object("ImageMetaPropsPayload", "1.19",
 			stringMap(ins.ImageProps))}

@@ -204,6 +204,8 @@ type Instance struct {
 	// Remodelled is set from an operator's change of ImageProps until the instance is active. Meanwhile
 	// the guest must not start with its old definition.
 	Remodelled bool `codec:"remod,omitempty" since:"15"`
+	// ImageMinMemory is the min_ram of the image in MiB, copied at the build; 0 if it has none or is not known.
+	ImageMinMemory int64 `codec:"imgm,omitempty" since:"16,drop"`
 }
 
 // RescuedSince returns when a rescued instance has entered the rescue. For a rescue from before

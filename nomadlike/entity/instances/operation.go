@@ -234,7 +234,16 @@ type PriorImage struct {
 	MinDisk      int64             `codec:"d,omitempty"`
 	TrustedCerts []string          `codec:"tc,omitempty"`
 	// OnVolume is the image metadata of the root volume, if the rebuild writes to that.
-	OnVolume map[string]string `codec:"v,omitempty"`
+	OnVolume  map[string]string `codec:"v,omitempty"`
+	MinMemory int64             `codec:"m,omitempty" since:"16,drop"`
+	// Key is nil unless the rebuild replaces the key pair.
+	Key *PriorKey `codec:"k,omitempty" since:"16,drop"`
+}
+
+// PriorKey is the key pair that the disk of an instance has before a rebuild.
+type PriorKey struct {
+	Name       string   `codec:"n,omitempty"`
+	PublicKeys []string `codec:"pk,omitempty"`
 }
 
 // BootImages are the images for the direct boot of a kernel; "" for none.
@@ -317,12 +326,13 @@ type InstancePortDeleteRequest struct {
 }
 
 // InstanceRebuild is what a rebuild changes of the instance. It does so when the operation begins,
-// as in Nova. A failure takes back only the image: see PriorImage.
+// as in Nova. A failure takes back only the image and the key pair: see PriorImage.
 type InstanceRebuild struct {
 	ImageID        structs.ImageID    `codec:"img"`
 	ImageSHA512    string             `codec:"sha"`
 	ImageProps     map[string]string  `codec:"ip"`
 	ImageMinDisk   int64              `codec:"imd"`
+	ImageMinMemory int64              `codec:"imm,omitempty" since:"16,drop"`
 	Name           *string            `codec:"n,omitempty"`
 	Metadata       *map[string]string `codec:"md,omitempty"`
 	SetDescription bool               `codec:"sd,omitempty"`

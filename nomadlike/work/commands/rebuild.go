@@ -14,7 +14,10 @@ import (
 func prepareRebuild(tx *state.Txn, old *instances.Instance,
 	r *instances.OperationCreateRequest) (*instances.Instance, error) {
 	prior := &instances.PriorImage{ID: old.ImageID, SHA512: old.ImageSHA512, Props: old.ImageProps,
-		MinDisk: old.ImageMinDisk, TrustedCerts: old.TrustedCerts}
+		MinDisk: old.ImageMinDisk, MinMemory: old.ImageMinMemory, TrustedCerts: old.TrustedCerts}
+	if r.Rebuild.SetKey && settings.Reached(tx, fsm.FormatOwners) {
+		prior.Key = &instances.PriorKey{Name: old.KeyName, PublicKeys: old.PublicKeys}
+	}
 	args := &r.Operation.Args
 	if args.RootOnVolume {
 		root := volumes.RootDisk(tx, old.ID)
@@ -37,6 +40,7 @@ func rebuilt(old *instances.Instance, r *instances.InstanceRebuild) *instances.I
 	ins := old.Copy()
 	ins.ImageID, ins.ImageSHA512, ins.ImageProps, ins.ImageMinDisk = r.ImageID, r.ImageSHA512, r.ImageProps,
 		r.ImageMinDisk
+	ins.ImageMinMemory = r.ImageMinMemory
 	ins.Files = r.Files
 	set(&ins.Name, r.Name)
 	set(&ins.Metadata, r.Metadata)
@@ -69,7 +73,11 @@ func keepPriorImage(tx *state.Txn, ins *instances.Instance, op *instances.Operat
 		return
 	}
 	ins.ImageID, ins.ImageSHA512, ins.ImageProps, ins.ImageMinDisk = p.ID, p.SHA512, p.Props, p.MinDisk
+	ins.ImageMinMemory = p.MinMemory
 	ins.TrustedCerts = p.TrustedCerts
+	if p.Key != nil {
+		ins.KeyName, ins.PublicKeys = p.Key.Name, p.Key.PublicKeys
+	}
 	if root := volumes.RootDisk(tx, ins.ID); root != nil && op.Args.RootOnVolume {
 		volumes.UndoReimage(tx, root, p.OnVolume, now)
 	}

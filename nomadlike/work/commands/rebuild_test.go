@@ -25,6 +25,7 @@ func TestFailedRebuildKeepsOldImage(t *testing.T) {
 			Operation: instances.Operation{ID: structs.OperationID(w.id("op")), InstanceID: id,
 				Kind: instances.OpRebuild},
 			Rebuild: &instances.InstanceRebuild{ImageID: structs.ImageID(image), ImageSHA512: image,
+				SetKey: true, KeyName: image, PublicKeys: []string{image},
 				ImageProps: map[string]string{"os_distro": image}, SetTrusted: true, TrustedCerts: []string{image}}})
 		w.settle()
 	}
@@ -35,6 +36,7 @@ func TestFailedRebuildKeepsOldImage(t *testing.T) {
 		require.Equal(t, instances.VMError, ins.VM)
 		require.Equal(t, []string{"old", "old", "old", "old"},
 			[]string{string(ins.ImageID), ins.ImageSHA512, ins.ImageProps["os_distro"], ins.TrustedCerts[0]})
+		require.Equal(t, []string{"old", "old"}, []string{ins.KeyName, ins.PublicKeys[0]})
 	}
 	made = &instances.Machine{}
 	rebuild("new", instances.StepRebuild)

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"net/http"
 	"net/url"
 	"strconv"
 )
@@ -103,6 +104,16 @@ func (c *Client) Volume(ctx context.Context, id string) (v Volume, err error) {
 // lost or in doubt. Writes that only other copies have are lost. For administrators.
 func (c *Client) RecoverVolume(ctx context.Context, id, host string) (v Volume, err error) {
 	return v, c.put(ctx, "/v1/volumes/"+url.PathEscape(id)+"/recover", map[string]string{"host": host}, &v)
+}
+
+// AbandonVolumeMove gives up the move of a volume that a guest is copying, and sets its instance to error. Writes
+// that only the new store has are lost. For administrators.
+func (c *Client) AbandonVolumeMove(ctx context.Context, id string) error {
+	response, err := c.do(ctx, http.MethodPut, "/v1/volumes/"+url.PathEscape(id)+"/abandon-move", nil, nil)
+	if err != nil {
+		return err
+	}
+	return response.Body.Close()
 }
 
 // VolumeStores lists the stores of all hosts. For administrators.

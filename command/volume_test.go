@@ -37,6 +37,10 @@ func TestVolumeIsLostAndRecovered(t *testing.T) {
 		run(t, "volume", "status", "data").out)
 	require.Regexp(t, `h1 +local +down +1000 +1000 +3 +1 .*\nh2 +local +up`, run(t, "volume", "stores").out)
 
+	const idle = "0b0e6c1e-52f3-4c0a-9d0e-3f2a41c7a001"
+	require.Equal(t, ExitUsage, run(t, "volume", "abandon-move", "data").code)
+	require.Contains(t, run(t, "volume", "abandon-move", idle).err, "want -yes")
+	require.Contains(t, run(t, "volume", "abandon-move", "-yes", idle).err, "No guest is copying")
 	require.Equal(t, ExitUsage, run(t, "volume", "recover", "data").code)
 	require.Contains(t, run(t, "volume", "recover", "-host", "h3", "data").err, `host "h3" has no copy`)
 	r := run(t, "volume", "recover", "-host", "h2", "data")

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -225,4 +226,20 @@ func (c *AttachmentChange) check(ins *instances.Instance, a *Attachment) error {
 		return nil
 	}
 	return invalid("The %s property is not mutable", name)
+}
+
+// AbandonMove gives up the move of a volume that a guest is copying, and sets its instance to error. The volume
+// keeps its old place, which lacks the last writes if the guest has changed to the new one.
+func (s *Service) AbandonMove(ctx context.Context, caller policy.Caller, id structs.VolumeID) error {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	for a := range volumes.VolumeAttachments(rd, id) {
+		if a.Disk != nil && a.Disk.Pending.Swaps() {
+			return s.reset(ctx, caller,
+				&instances.InstanceResetRequest{ID: a.InstanceID, VM: instances.VMError, AbandonMove: id})
+		}
+	}
+	return volumes.NotSwapping(id)
 }

@@ -191,12 +191,17 @@ func (s *Service) InjectNetworkInfo(ctx context.Context, caller policy.Caller, i
 // ResetState sets an instance's state to active or error, and cancels its operation.
 func (s *Service) ResetState(ctx context.Context, caller policy.Caller, id structs.InstanceID,
 	vm instances.VMState) error {
-	_, ins, err := s.Instance(ctx, caller, RuleResetState, id)
+	return s.reset(ctx, caller, &instances.InstanceResetRequest{ID: id, VM: vm})
+}
+
+func (s *Service) reset(ctx context.Context, caller policy.Caller, r *instances.InstanceResetRequest) error {
+	_, ins, err := s.Instance(ctx, caller, RuleResetState, r.ID)
 	if err != nil {
 		return err
 	}
-	_, err = commands.InstanceReset.Propose(ctx, s.core, &instances.InstanceResetRequest{ID: ins.ID, VM: vm,
-		Action: newOperation(caller, ins, instances.OpResetState), Now: s.Time()})
+	r.ID, r.Now = ins.ID, s.Time()
+	r.Action = newOperation(caller, ins, instances.OpResetState)
+	_, err = commands.InstanceReset.Propose(ctx, s.core, r)
 	return err
 }
 

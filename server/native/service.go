@@ -160,6 +160,8 @@ func (s *service) routes() []httpapi.Route {
 			Handler: showVolume},
 		{Method: http.MethodPut, Path: "/volumes/{id}/recover", Rule: admin("kilonova:volumes:recover"),
 			Body: recoverSchema, Handler: recoverVolume},
+		{Method: http.MethodPut, Path: "/volumes/{id}/abandon-move", Rule: admin("kilonova:volumes:abandon_move"),
+			Status: http.StatusNoContent, Handler: s.abandonMove},
 		{Method: get, Path: "/volume-stores", Rule: admin("kilonova:volume_stores:list"), Query: showQuery,
 			Handler: listVolumeStores},
 		{Method: get, Path: "/policy/allowed", Rule: policy.Define("kilonova:policy:allowed", policy.Anybody),

@@ -187,3 +187,7 @@ func recoverVolume(r *httpapi.Request) (any, error) {
 	}
 	return showVolume(r)
 }
+
+func (s *service) abandonMove(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Compute.AbandonMove(r.Context(), r.Caller, structs.VolumeID(r.Vars["id"]))
+}

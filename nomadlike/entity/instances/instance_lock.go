@@ -26,4 +26,6 @@ type InstanceResetRequest struct {
 	VM     VMState            `codec:"vm"`
 	Action Operation          `codec:"a"`
 	Now    structs.Time       `codec:"now"`
+	// AbandonMove is a volume whose move is given up, with the writes that only its new place has.
+	AbandonMove structs.VolumeID `codec:"am,omitempty" since:"16,drop"`
 }

@@ -40,6 +40,11 @@ func SwappingDisk(r state.Reader, id structs.InstanceID) *Attachment {
 	return nil
 }
 
+// NotSwapping returns the error for a volume that was expected to be moving under a guest.
+func NotSwapping(id structs.VolumeID) error {
+	return structs.Errorf(structs.KindConflict, "No guest is copying volume %s to another store.", id)
+}
+
 // BeginSwap records the request to swap a volume.
 func BeginSwap(tx *state.Txn, a *Attachment, target structs.VolumeID, p Pending, now structs.Time) error {
 	if !a.External || a.Disk.Pending != nil || GetExternalDisk(tx, a.ID).Swap != nil {

@@ -102,7 +102,7 @@ func CheckForget(r state.Reader, h Host, force bool) error {
 		switch {
 		case v.Move != nil:
 			return structs.Errorf(structs.KindConflict, "Host %s takes part in the move of volume %s: start its "+
-				"client, or give the move up by setting the volume's instance to error.", h.Name, v.ID)
+				"client, or give the move up (`kilonova volume abandon-move`).", h.Name, v.ID)
 		case !slices.Equal(v.InSync(), []structs.HostID{h.ID}):
 		case len(v.Copies) > 1:
 			return structs.Errorf(structs.KindConflict, "Host %s has the only copy of volume %s that is in sync: start "+

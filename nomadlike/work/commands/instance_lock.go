@@ -70,7 +70,9 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		}
 		instances.PutInstance(tx, ins)
 		recordAction(tx, r.Action, r.Now)
-		giveUpSwap(tx, ins, r.Now)
+		if err := giveUpSwap(tx, ins, r); err != nil {
+			return fsm.None{}, err
+		}
 		changeNextDisk(tx, ins.ID, r.Now)
 		detachDeletedPort(tx, ins.ID, r.Now)
 		return fsm.None{}, nil

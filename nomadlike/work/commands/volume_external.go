@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -67,10 +68,21 @@ func settleSwap(tx *state.Txn, a *volumes.Attachment, op *instances.Operation, n
 }
 
 // giveUpSwap keeps the old volume of a swap without a result, if an administrator has set the instance to
-// error or its host is down.
-func giveUpSwap(tx *state.Txn, ins *instances.Instance, now structs.Time) {
+// error or its host is down. That loses writes if the guest is on the new volume, so the request must ask for it.
+func giveUpSwap(tx *state.Txn, ins *instances.Instance, r *instances.InstanceResetRequest) error {
 	a, h := volumes.SwappingDisk(tx, ins.ID), instances.GetHost(tx, ins.HostID)
-	if a != nil && maySwap(tx, a) && (ins.VM == instances.VMError || h == nil || h.Status == instances.HostDown) {
-		endSwap(tx, a, structs.KindUnavailable, "an administrator has reset the instance", now)
+	undecided := a != nil && maySwap(tx, a)
+	goesOn := ins.VM != instances.VMError && h != nil && h.Status != instances.HostDown
+	switch {
+	case r.AbandonMove != "" && (!undecided || a.VolumeID != r.AbandonMove):
+		return volumes.NotSwapping(r.AbandonMove)
+	case !undecided || goesOn:
+		return nil
+	case r.AbandonMove == "" && settings.Reached(tx, fsm.FormatOwners):
+		return structs.Errorf(structs.KindConflict, "Cannot 'os-resetState' instance %s while its volume %s is being "+
+			"migrated: only its host knows where the last writes are. Wait for the host, or accept their loss with "+
+			"`kilonova volume abandon-move`.", ins.ID, a.VolumeID)
 	}
+	endSwap(tx, a, structs.KindUnavailable, "an administrator has reset the instance", r.Now)
+	return nil
 }

@@ -105,8 +105,10 @@ func TestSwapKeepsTheVolumeThatHasTheGuest(t *testing.T) {
 		w.down(w.host)
 		w.settled(func(*volumes.ExternalDisk) {})
 		require.Equal(w.t, volumes.SwapCopying, w.disk().Swap.Phase, "the guest may be on either volume")
-		_, err := w.start(w.instance, instances.OpEvacuate)
-		require.ErrorContains(w.t, err, "is being migrated")
+		for _, kind := range []instances.OperationKind{instances.OpEvacuate, instances.OpDelete} {
+			_, err := w.start(w.instance, kind)
+			require.ErrorContains(w.t, err, "is being migrated")
+		}
 	}
 	for name, c := range map[string]struct {
 		during func(*externalWorld)
@@ -129,7 +131,7 @@ func TestSwapKeepsTheVolumeThatHasTheGuest(t *testing.T) {
 		"an administrator gives the host up": {func(w *externalWorld) {
 			loseHost(w)
 			commit(w.world, commands.InstanceReset, &instances.InstanceResetRequest{ID: w.instance,
-				VM: instances.VMError, Now: w.now})
+				VM: instances.VMError, AbandonMove: w.disk().VolumeID, Now: w.now})
 		}, volumes.SwapFailed},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -84,7 +85,11 @@ func endSwap(tx *state.Txn, a *volumes.Attachment, kind structs.Kind, failure st
 // requireNoMove refuses to delete an instance whose host alone knows which store has the last writes to a
 // volume that outlives it.
 func requireNoMove(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
-	if a := volumes.SwappingDisk(tx, ins.ID); a != nil && !a.Disk.DeleteOnTermination && a.Volume(tx).Move.Swapping() {
+	a := volumes.SwappingDisk(tx, ins.ID)
+	if a == nil || a.Disk.DeleteOnTermination {
+		return nil
+	}
+	if a.Volume(tx).Move.Swapping() || (a.External && settings.Reached(tx, fsm.FormatOwners)) {
 		return requireNoSwap(tx, ins, t)
 	}
 	return nil

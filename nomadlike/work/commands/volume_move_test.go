@@ -210,12 +210,26 @@ func TestOnlyTheGuestsHostDecidesASwap(t *testing.T) {
 		w.backAll()
 		w.requireIn("ceph", "ceph", volumes.MigrationSuccess, volumes.InUse)
 	})
+	t.Run("a reset is refused", func(t *testing.T) {
+		w := newMoveWorld(t).attached()
+		reset := func(vm instances.VMState, abandon structs.VolumeID) error {
+			return fsmtest.Propose(w, commands.InstanceReset,
+				&instances.InstanceResetRequest{ID: w.instance, VM: vm, AbandonMove: abandon, Now: w.now})
+		}
+		w.swapping()
+		require.ErrorContains(t, reset(instances.VMError, ""), "abandon-move")
+		w.down(w.volume(w.id).Move.HostID)
+		require.ErrorContains(t, reset(instances.VMActive, ""), "abandon-move")
+		w.backAll()
+		w.requireIn("ceph", "ceph", volumes.MigrationSuccess, volumes.InUse)
+		require.ErrorContains(t, reset(instances.VMError, w.id), "No guest is copying")
+	})
 	t.Run("an administrator gives it up", func(t *testing.T) {
 		w := newMoveWorld(t).attached()
 		w.swapping()
 		w.down(w.volume(w.id).Move.HostID)
 		commit(w.world, commands.InstanceReset, &instances.InstanceResetRequest{ID: w.instance, VM: instances.VMError,
-			Now: w.now})
+			AbandonMove: w.id, Now: w.now})
 		w.backAll()
 		w.requireIn("local", volumes.DefaultTypeID, volumes.MigrationError, volumes.InUse)
 	})

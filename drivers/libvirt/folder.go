@@ -38,6 +38,7 @@ import (
 //	started       touched when the guest was started
 //	held          exists while a guest that an I/O error has paused is to stay paused
 //	woken         exists while a paused guest runs to release a volume
+//	pivoting      exists while a running guest is paused to change the place of a volume
 //
 // Package domain names further files.
 //
@@ -70,6 +71,7 @@ func (f folder) operation() string       { return f.file("operation") }
 func (f folder) incoming() string        { return f.file("incoming") }
 func (f folder) held() string            { return f.file("held") }
 func (f folder) woken() string           { return f.file("woken") }
+func (f folder) pivoting() string        { return f.file("pivoting") }
 func (f folder) started() string         { return f.file("started") }
 
 // existing returns the path of a regular file in the folder, or "". It follows no link, because QEMU

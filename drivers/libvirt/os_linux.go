@@ -146,3 +146,18 @@ func kvmGroup() *uint32 {
 	}
 	return &device.Gid
 }
+
+// syncDefinition makes the definition of a domain outlast a loss of power. libvirt flushes the file, but not the
+// directory in which it renames it.
+func syncDefinition(name string) error {
+	const definitions = "/etc/libvirt/qemu"
+	if !isFile(filepath.Join(definitions, name+".xml")) { // libvirtd is a user's, or has mounts of its own
+		unix.Sync()
+		return nil
+	}
+	dir, err := os.Open(definitions)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

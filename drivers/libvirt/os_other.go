@@ -27,3 +27,5 @@ func blockedDir(fileOwner, string) (string, error) { return "", nil }
 func usedBytes(string) int64 { return 0 }
 
 func kvmGroup() *uint32 { return nil }
+
+func syncDefinition(string) error { return errors.ErrUnsupported }

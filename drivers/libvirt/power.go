@@ -110,7 +110,8 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 	}
 	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.
 	if err := removeFiles(g.folder.started(), g.folder.vncSocket(), g.folder.file(domain.SerialSocket),
-		g.folder.file(domain.SPICESocket), g.folder.incoming(), g.folder.held(), g.folder.woken()); err != nil {
+		g.folder.file(domain.SPICESocket), g.folder.incoming(), g.folder.held(), g.folder.woken(),
+		g.folder.pivoting()); err != nil {
 		return fileError(describe("start", g.id), err)
 	}
 	err = do(ctx, h.slow, describe("start", g.id), func(s *session) error {
@@ -273,7 +274,7 @@ func (d *Driver) Pause(ctx context.Context, ref *driver.InstanceRef) error {
 // Unpause lets a paused guest go on. A running guest is success, one that is off ErrConflict.
 func (d *Driver) Unpause(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "unpause", func(h *host, g *guest, p power) error {
-		if err := removeFiles(g.folder.held(), g.folder.woken()); err != nil {
+		if err := removeFiles(g.folder.held(), g.folder.woken(), g.folder.pivoting()); err != nil {
 			return fileError(describe("unpause", g.id), err)
 		}
 		switch {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 
+	golibvirt "github.com/digitalocean/go-libvirt"
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
@@ -41,6 +42,24 @@ func TestSwapVolume(t *testing.T) {
 		must(t, swap(to))
 		to.awaitWrites()
 	}
+	p, err := h.host.power(t.Context(), h.guest(spec))
+	must(t, err)
+	require.EqualValues(t, golibvirt.DomainRunningUnpaused, p.reason, "the guest is paused for a pivot")
+
+	// A call that ends during a pivot leaves the guest paused, and the next one lets it go on.
+	must(t, h.host.beginPivot(t.Context(), h.guest(spec)))
+	must(t, swap(second))
+	second.awaitWrites()
+	must(t, swap(first))
+
+	// A guest that its user has paused stays so.
+	must(t, h.Pause(t.Context(), &next(spec).InstanceRef))
+	must(t, swap(second))
+	status, err := h.Inspect(t.Context(), spec.InstanceID)
+	must(t, err)
+	require.Equal(t, driver.PowerPaused, status.Power)
+	must(t, h.Unpause(t.Context(), &next(spec).InstanceRef))
+	second.awaitWrites()
 	l.requireAllBlocks(second)
 	require.Less(t, first.blocks(), second.blocks())
 

@@ -29,6 +29,11 @@ func (m *Move) Done(disk *libvirtxml.DomainDisk) bool {
 	return disk.Mirror == nil && samePlace(disk.Source, m.To.Source)
 }
 
+// Pivots reports whether the next step changes the disk to the new place.
+func (m *Move) Pivots(disk *libvirtxml.DomainDisk) bool {
+	return disk.Mirror != nil && disk.Mirror.Ready == "yes" && samePlace(disk.Mirror.Source, m.To.Source)
+}
+
 // Advance takes the next step for a disk, which is as libvirt shows it now. It does not wait.
 func (m *Move) Advance(jobs Jobs, disk *libvirtxml.DomainDisk) error {
 	name := disk.Target.Dev
@@ -42,7 +47,7 @@ func (m *Move) Advance(jobs Jobs, disk *libvirtxml.DomainDisk) error {
 	case mirror.Ready == "pivot" || mirror.Ready == "abort": // the job is ending
 	case !samePlace(mirror.Source, m.To.Source):
 		return jobs.DomainBlockJobAbort(m.Domain, name, golibvirt.DomainBlockJobAbortAsync)
-	case mirror.Ready == "yes":
+	case m.Pivots(disk):
 		return jobs.DomainBlockJobAbort(m.Domain, name,
 			golibvirt.DomainBlockJobAbortAsync|golibvirt.DomainBlockJobAbortPivot)
 	}

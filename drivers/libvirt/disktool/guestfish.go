@@ -46,12 +46,11 @@ func (g Guestfish) Edit(ctx context.Context, d *domain.Disk, edit func(*GuestFil
 	})
 }
 
-// command returns a guestfish that reads its commands from standard input. All have the same user, for
-// whom libguestfs keeps its machine in /var/tmp.
-func (g Guestfish) command(socket string) *confine.Cmd {
+// command returns a guestfish that reads its commands from standard input. libguestfs builds its machine in cache.
+func (g Guestfish) command(socket, cache string) *confine.Cmd {
 	dir := filepath.Dir(socket)
 	c := confine.Command("guestfish", "--format=raw", "--add", "nbd://?socket="+socket)
-	c.User, c.MemoryMiB = confine.FirstUser, 4096
+	c.MemoryMiB = 4096
 	switch g.Partition {
 	case -1:
 		c.Args = append(c.Args, "--inspector")
@@ -60,7 +59,7 @@ func (g Guestfish) command(socket string) *confine.Cmd {
 	default:
 		c.Args = append(c.Args, "--mount", fmt.Sprint("/dev/sda", g.Partition))
 	}
-	c.Env = append(c.Env, "LIBGUESTFS_BACKEND=direct", "LIBGUESTFS_MEMSIZE=768", "LIBGUESTFS_CACHEDIR=/var/tmp",
+	c.Env = append(c.Env, "LIBGUESTFS_BACKEND=direct", "LIBGUESTFS_MEMSIZE=768", "LIBGUESTFS_CACHEDIR="+cache,
 		"LIBGUESTFS_TMPDIR="+dir, "XDG_RUNTIME_DIR="+dir, "HOME="+dir)
 	if g.KVMGroup == nil {
 		c.Env = append(c.Env, "LIBGUESTFS_BACKEND_SETTINGS=force_tcg")
@@ -70,6 +69,20 @@ func (g Guestfish) command(socket string) *confine.Cmd {
 	return c
 }
 
+// newCache makes the directory for the machine of one run, and removes those that killed drivers have left. Runs
+// share neither user nor machine, so one that an image has taken over reaches no other disk.
+func newCache() (string, error) {
+	const parent, pattern = "/var/tmp", "kilonova-guestfs-*" // /tmp may be in memory
+	left, _ := filepath.Glob(filepath.Join(parent, pattern)) // the pattern is valid
+	for _, dir := range left {
+		info, err := os.Lstat(dir)
+		if err == nil && time.Since(info.ModTime()) > 2*editTimeout {
+			_ = os.RemoveAll(dir) // the next run tries again
+		}
+	}
+	return os.MkdirTemp(parent, pattern)
+}
+
 func (g Guestfish) session(ctx context.Context, socket string, edit func(*GuestFiles) error) error {
 	dir := filepath.Dir(socket)
 	transfer, err := os.CreateTemp(dir, "")
@@ -77,9 +90,14 @@ func (g Guestfish) session(ctx context.Context, socket string, edit func(*GuestF
 		return err
 	}
 	defer transfer.Close()
-	c := g.command(socket)
+	cache, err := newCache()
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(cache)
+	c := g.command(socket, cache)
 	defer c.Close()
-	if err := errors.Join(c.Give(transfer.Name()), c.Give(socket), c.Give(dir)); err != nil {
+	if err := errors.Join(c.Give(transfer.Name()), c.Give(socket), c.Give(dir), c.Give(cache)); err != nil {
 		return err
 	}
 	commands, err := c.StdinPipe()

@@ -62,6 +62,8 @@ type Config struct {
 	DiskCache string `json:"disk_cache"`
 	// ConsoleLogKiB bounds each guest's console log on disk, in KiB. Default: 4096.
 	ConsoleLogKiB int `json:"console_log_kib"`
+	// MaxProcesses limits the processes and threads of each container. Default: 4096.
+	MaxProcesses int `json:"max_processes"`
 	// SoftRebootTimeout is how long a soft reboot waits, when the call does not say, until it turns
 	// hard. Default: 60s.
 	SoftRebootTimeout Duration `json:"soft_reboot_timeout"`
@@ -215,6 +217,9 @@ func (c *Config) check() error {
 	}
 	if err := c.Settings.Check(string(c.VirtType)); err != nil {
 		return err
+	}
+	if c.MaxProcesses != 0 && (!c.containers() || c.MaxProcesses < 16 || c.MaxProcesses > 1<<22) {
+		return invalid("invalid max_processes %d (want 16 to 4194304, and virt_type lxc)", c.MaxProcesses)
 	}
 	if c.ConsoleLogKiB < 64 {
 		return invalid("console_log_kib %d is too small; 64 or more", c.ConsoleLogKiB)

@@ -48,7 +48,8 @@ func TestConfigKeepsEarlierDirectories(t *testing.T) {
 	require.Equal(t, filepath.Join(agent, "libvirt"), c.StateDir)
 }
 
-// Every key is set to something else than its default, so that a forgotten one fails here.
+// Every key is set to something else than its default, so that a forgotten one fails here. max_processes
+// excludes most others, and TestContainers sets it.
 func TestConfigEveryKey(t *testing.T) {
 	t.Parallel()
 	raw := `{
@@ -58,7 +59,7 @@ func TestConfigEveryKey(t *testing.T) {
 		"disk_cache": "writeback", "tb_cache_mib": 0, "vnc": "127.0.0.1", "console_log_kib": 128,
 		"soft_reboot_timeout": "5s", "shutdown_retry": "1s", "call_timeout": "2s", "kvm_probe_timeout": "4s",
 		"volume_use_multipath": true, "inject_partition": 0, "inject_key": true, "inject_password": true,
-		"inject_by_agent": true,
+		"inject_by_agent": true, "max_processes": 0,
 		"images_rbd_pool": "vms", "images_rbd_ceph_conf": "/c", "rbd_user": "nova", "rbd_key_file": "/k",
 		"cpu_model_extra_flags": ["+pcid"], "spare_pcie_ports": 4, "disk_io": "io_uring", "disk_io_thread": false,
 		"spice": true, "images_type": "raw", "images_volume_group": "vg", "shared_storage": true,
@@ -110,6 +111,8 @@ func TestConfigErrorsNameTheKey(t *testing.T) {
 		`{"cpu_model_extra_flags": ["pcid", "-pcid"]}`:          {"cpu_model_extra_flags", "once"},
 		`{"emulated_architectures": ["mips"]}`:                  {"mips", "aarch64"},
 		`{"tb_cache_mib": -1}`:                                  {"tb_cache_mib"},
+		`{"max_processes": 100}`:                                {"max_processes"},
+		`{"max_processes": -1, "virt_type": "lxc"}`:             {"max_processes"},
 		`{"console_log_kib": 1}`:                                {"console_log_kib"},
 		`{"disk_cache": "lots"}`:                                {"disk_cache", "writeback"},
 		`{"shutdown_retry": 3}`:                                 {"duration", `"90s"`},

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -31,9 +32,12 @@ var containerMethods = []string{"ConsoleEndpoint", "Pause", "Rebuild", "Redefine
 
 func (c *Config) containers() bool { return c.VirtType == VirtLXC }
 
+func (c *Config) maxProcesses() int { return cmp.Or(c.MaxProcesses, 4096) }
+
 // containerKeys are the settings that apply to containers. The agent sets kvm_probe_timeout by itself.
 var containerKeys = []string{"virt_type", "uri", "socket", "instances_dir", "state_dir", "console_log_kib",
-	"soft_reboot_timeout", "shutdown_retry", "call_timeout", "min_free_disk_mib", "kvm_probe_timeout"}
+	"soft_reboot_timeout", "shutdown_retry", "call_timeout", "min_free_disk_mib", "kvm_probe_timeout",
+	"max_processes"}
 
 // checkContainerKeys refuses the settings of virtual machines on a host with containers.
 func (c *Config) checkContainerKeys(settings []byte) error {
@@ -141,7 +145,8 @@ func (h *host) attach(ctx context.Context, id string) error {
 		old.Close()
 		delete(h.attached.byID, id)
 	}
-	a, err := container.Attach(*live.ID, live.Devices.Consoles[0].TTY, g.folder.path(), domain.LinksOf(live))
+	a, err := container.Attach(*live.ID, live.Devices.Consoles[0].TTY, g.folder.path(), domain.LinksOf(live),
+		h.cfg.maxProcesses())
 	if err == nil {
 		h.attached.byID[id] = a
 	}
@@ -156,6 +161,18 @@ func (h *host) serveContainers() {
 			if err := h.attach(h.ctx, id); err != nil && h.ctx.Err() == nil {
 				h.log.Warn("container not connected, retrying", "instance_id", id, "error", err)
 			}
+		}
+		h.renewLimits()
+	}
+}
+
+func (h *host) renewLimits() {
+	h.attached.mu.Lock()
+	defer h.attached.mu.Unlock()
+	for id, a := range h.attached.byID {
+		err := a.Cgroup.Limit(h.cfg.maxProcesses())
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // the container may just have ended
+			h.log.Warn("processes of container not limited, retrying", "instance_id", id, "error", err)
 		}
 	}
 }

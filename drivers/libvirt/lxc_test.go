@@ -81,7 +81,7 @@ func (b *testBed) containerSpec(t testing.TB) *driver.InstanceSpec {
 	return spec
 }
 
-var containerSettings = map[string]any{"virt_type": "lxc", "tb_cache_mib": nil}
+var containerSettings = map[string]any{"virt_type": "lxc", "tb_cache_mib": nil, "max_processes": 50}
 
 func TestContainers(t *testing.T) {
 	b := containerBed(t)
@@ -150,6 +150,8 @@ func containerLife(t *testing.T, b *testBed) {
 	waitConsole(t, h.Driver, id, "container ready with eth0 lo", 3)
 	l = l.reconnect(h.Driver)
 	l.require("grep -q kept /kept")
+	l.require("sh -c 'for i in $(seq 20); do sleep 600 & done'")
+	l.require("! sh -c 'for i in $(seq 40); do sleep 600 & done'")
 	l.close()
 
 	h.destroy(spec)

@@ -41,6 +41,7 @@ func TestContainer(t *testing.T) {
 	address := m.runGuest("")
 	m.eventually("kilonova instance console hello | grep 'container ready'")
 	require.Equal(t, "6755", m.run("sudo sh -c 'stat -c %a /var/lib/kilonova/drivers/libvirt/instances/*/rootfs/set-id'"))
+	m.eventually("grep -x 4096 /sys/fs/cgroup/machine.slice/machine-lxc*/pids.max")
 	m.routeNAT()
 	get := "timeout 20 busybox wget -q -O - http://" + address
 	require.Contains(t, l.eventually(get+":22/name"), "hello")

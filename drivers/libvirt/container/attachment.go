@@ -2,6 +2,7 @@ package container
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -20,6 +21,7 @@ const viewerTimeout = time.Second
 // passes no packets until the next one is made.
 type Attachment struct {
 	Controller int // the process id of libvirt's controller, which differs for each run
+	Cgroup     Cgroup
 
 	wait sync.WaitGroup
 
@@ -29,11 +31,18 @@ type Attachment struct {
 	closed bool
 }
 
-// Attach connects the links of a running container. It appends the output of the terminal to the console log in
-// dir, and serves it on the serial socket there.
-func Attach(controller int, terminal, dir string, links []domain.Link) (*Attachment, error) {
-	a := &Attachment{Controller: controller}
-	err := a.serveConsole(terminal, dir)
+// Attach limits the processes of a running container, and connects its links. It appends the output of the terminal
+// to the console log in dir, and serves it on the serial socket there.
+func Attach(controller int, terminal, dir string, links []domain.Link, processes int) (*Attachment, error) {
+	group, err := findCgroup(controller)
+	if err == nil {
+		err = group.Limit(processes) // before the links, for which init waits
+	}
+	if err != nil {
+		return nil, fmt.Errorf("limit the processes of the container: %w", err)
+	}
+	a := &Attachment{Controller: controller, Cgroup: group}
+	err = a.serveConsole(terminal, dir)
 	for i := 0; err == nil && i < len(links); i++ {
 		err = a.connect(links[i])
 	}
@@ -48,6 +57,7 @@ func Attach(controller int, terminal, dir string, links []domain.Link) (*Attachm
 func (a *Attachment) Close() {
 	a.release()
 	a.wait.Wait()
+	a.Cgroup.release()
 }
 
 func (a *Attachment) release() {

@@ -22,7 +22,7 @@ LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date
 SERVICES      := ./client/imagecache ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
 SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
 # The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
-VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|GroupSnapshots|Managing|KilledVolumeWork)
+VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|VolumeReimage|GroupSnapshots|Managing|KilledVolumeWork)
 # The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
 GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(BareMetal|GuestData|JobOfReal|NetworkGuests|RootVolume|VPN)
 # The end-to-end tests of regions in network namespaces, except for TestRegionsConnected.

@@ -115,3 +115,25 @@ func (r *volumeSite) beginRestore(backup, name string) {
 		fmt.Sprintf(`{"restore": {"volume_id": %q}}`, r.idOf(name)))
 	require.NoError(r.t, err)
 }
+
+// TestVolumeReimageFromAnInstance writes the image of an instance with a root volume to a volume of another type, and
+// boots from that.
+func TestVolumeReimageFromAnInstance(t *testing.T) {
+	t.Parallel()
+	r := newVolumeSite(t)
+	r.create("root", "--size 1 --image guest")
+	r.create("blank", "--size 2 --type double")
+	r.boot("--volume root")
+	r.shell.run("echo kept >/kept && sync")
+	image := r.os("server image create -f value -c id --name saved " + residentName)
+	r.await("snapshot "+r.os("volume snapshot list -f value -c ID"), "status", "available")
+	r.os("server delete --wait " + residentName)
+
+	_, err := r.cloud.send(http.MethodPost, volumeURL(r.cloud)+"volumes/"+r.idOf("blank")+"/action",
+		fmt.Sprintf(`{"os-reimage": {"image_id": %q}}`, image))
+	require.NoError(t, err)
+	r.await("blank", "status", "available")
+	require.Empty(t, r.os("volume backup list -f value"))
+	r.boot("--volume blank")
+	require.Equal(t, "kept", r.shell.run("cat /kept"))
+}

@@ -53,7 +53,7 @@ type BackupSpec struct {
 	Incremental                  bool
 }
 
-// CreateBackup begins to make a backup, which belongs to the project of its volume.
+// CreateBackup begins to make a backup, which belongs to the caller's project.
 func (s *Service) CreateBackup(ctx context.Context, caller policy.Caller, spec BackupSpec) (structs.BackupID, error) {
 	rd, _, err := volumeKind.find(ctx, s, caller, spec.VolumeID, RuleCreateBackup)
 	if err == nil && spec.SnapshotID != "" {
@@ -66,7 +66,8 @@ func (s *Service) CreateBackup(ctx context.Context, caller policy.Caller, spec B
 		Name: spec.Name, Description: spec.Description, Container: spec.Container, Metadata: spec.Metadata,
 		Zone: spec.Zone, KeyID: nomadlike.NewUUID()}
 	return b.ID, propose(ctx, s, volumes.BackupCreate, &volumes.BackupCreateRequest{
-		Action: action(caller, spec.VolumeID), Backup: b, InUse: spec.InUse, Incremental: spec.Incremental})
+		Action: action(caller, spec.VolumeID), Backup: b, InUse: spec.InUse, Incremental: spec.Incremental,
+		Owner: caller.ProjectID})
 }
 
 // UpdateBackup changes the name, description or metadata of a backup.

@@ -75,11 +75,16 @@ func (s *Service) Reimage(ctx context.Context, caller policy.Caller, id structs.
 	if err != nil {
 		return err
 	}
-	if rootSnapshot(img) != "" {
-		return invalidInput("Image %s has no data; it lists snapshots. Create a volume from it instead.", img.ID)
+	r := &volumes.ReimageRequest{Action: action(caller, id), ImageID: img.ID, Reserved: reserved,
+		SnapshotID: rootSnapshot(img)}
+	if r.SnapshotID != "" {
+		// The owner of an image can write the id of any snapshot into it.
+		if _, _, err := snapshotKind.find(ctx, s, caller, r.SnapshotID, RuleShowSnapshot); err != nil {
+			return err
+		}
+		r.BackupID = structs.BackupID(nomadlike.NewUUID())
 	}
-	return propose(ctx, s, volumes.VolumeReimage, &volumes.ReimageRequest{Action: action(caller, id), ImageID: img.ID,
-		Reserved: reserved})
+	return propose(ctx, s, volumes.VolumeReimage, r)
 }
 
 // Retype gives a volume the type with an id or name. migrate allows moving it to stores that match.

@@ -85,7 +85,8 @@ func (v *Volume) assignment(r state.Reader, host structs.HostID) *Assignment {
 	if v.Engine != host && len(v.Jobs) > 0 && v.Jobs[0].holds() && slices.Contains(v.Jobs[0].Holders, host) {
 		a.Hold = &v.Jobs[0]
 	}
-	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" && v.Jobs[0].Phase != PhaseWait {
+	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" && v.Jobs[0].Phase != PhaseWait &&
+		!v.Jobs[0].awaitsStaging(r) {
 		a.Job = new(v.Jobs[0])
 		a.addImages(r)
 		if source := GetVolume(r, a.Job.SourceID); source != nil {

@@ -38,6 +38,8 @@ type Backup struct {
 	DataAt     structs.Time     `codec:"at"`
 	CreatedAt  structs.Time     `codec:"created"`
 	UpdatedAt  structs.Time     `codec:"updated"`
+	// Staged is constant; nil unless the backup only carries a snapshot to another volume.
+	Staged *Staged `codec:"stg,omitempty" since:"16"`
 }
 
 // ImageID returns the image that has the backup's data.
@@ -102,6 +104,8 @@ type BackupCreateRequest struct {
 	Backup      Backup `codec:"b"`
 	InUse       bool   `codec:"iu,omitempty"`
 	Incremental bool   `codec:"inc,omitempty"`
+	// Owner is the project that gets the backup; "" is that of the volume.
+	Owner structs.ProjectID `codec:"own,omitempty" since:"16,drop"`
 }
 
 // BackupCreate makes a backup.
@@ -113,6 +117,7 @@ var BackupCreate = registerAction(308, "volume-backup-create",
 		}
 		b.VolumeID, b.ProjectID, b.TypeID, b.SizeGiB, b.Volume = v.ID, v.ProjectID, v.TypeID, v.SizeGiB, v.Attributes
 		b.Status, b.Zone, b.DataAt, b.CreatedAt, b.UpdatedAt = Creating, cmp.Or(b.Zone, v.Zone), r.Now, r.Now, r.Now
+		b.ProjectID = cmp.Or(r.Owner, b.ProjectID)
 		if !v.Encrypted {
 			b.KeyID = ""
 		}
@@ -127,17 +132,22 @@ var BackupCreate = registerAction(308, "volume-backup-create",
 		if err := checkQuota(tx, b.ProjectID, b.charge()); err != nil {
 			return err
 		}
-		addUsage(tx, b.ProjectID, b.charge(), 1)
-		backupTable.Put(tx, b)
-		setPassphrase(tx, b.ID, passphrase(tx, v.ID))
-		b.queueImage(tx, b.ImageID(), "qcow2", nil)
+		beginBackup(tx, v, b, r.RequestID)
 		if settings.Reached(tx, fsm.FormatGroups) {
 			b.queueImage(tx, indexID(b.ID), "raw", map[string]string{indexOf: string(b.ID)})
 		}
-		v.enqueue(Job{Kind: JobBackup, BackupID: b.ID, ImageID: b.ImageID(), SnapshotID: b.SnapshotID,
-			RequestID: r.RequestID})
 		return nil
 	})
+
+// beginBackup stores a new backup, and gives a copy of its volume the job that fills it.
+func beginBackup(tx *state.Txn, v *Volume, b *Backup, requestID string) {
+	addUsage(tx, b.ProjectID, b.charge(), 1)
+	backupTable.Put(tx, b)
+	setPassphrase(tx, b.ID, passphrase(tx, v.ID))
+	b.queueImage(tx, b.ImageID(), "qcow2", nil)
+	v.enqueue(Job{Kind: JobBackup, BackupID: b.ID, ImageID: b.ImageID(), SnapshotID: b.SnapshotID,
+		RequestID: requestID})
+}
 
 func (b *Backup) queueImage(tx *state.Txn, id structs.ImageID, format string, properties map[string]string) {
 	images.PutImage(tx, &images.Image{ID: id, Name: "backup of volume " + string(b.VolumeID), Visibility: "private",
@@ -166,6 +176,11 @@ func chooseBackupData(tx *state.Txn, v *Volume, r *BackupCreateRequest) error {
 }
 
 func backedUp(tx *state.Txn, _ *Volume, j *Job, err *structs.Error, now structs.Time) {
+	b := GetBackup(tx, j.BackupID)
+	if b != nil && b.Staged != nil {
+		endStaging(tx, b, err, now)
+		return
+	}
 	if s := GetSnapshot(tx, j.SnapshotID); s != nil && s.Status == BackingUp {
 		setSnapshotStatus(tx, s.ID, Available, now)
 	}
@@ -199,7 +214,7 @@ var BackupRestore = registerAction(309, "volume-backup-restore",
 			checkUnread(tx, v), v.inherit(from)); err != nil {
 			return err
 		}
-		if string(from.passphrase) != string(passphrase(tx, v.ID)) && checkUnused(tx, v, false) != nil {
+		if v.needsOwnKey(tx, from) {
 			return Invalid("volume", "Volume %s has another key than the backup, and snapshots that need it. "+
 				"Restore the backup to a new volume.", v.ID)
 		}
@@ -208,6 +223,11 @@ var BackupRestore = registerAction(309, "volume-backup-restore",
 		v.enqueue(Job{Kind: JobRestore, BackupID: b.ID, ImageID: b.ImageID(), RequestID: r.RequestID})
 		return nil
 	})
+
+// needsOwnKey reports whether the data of a source would replace a key that something still depends on.
+func (v *Volume) needsOwnKey(r state.Reader, from source) bool {
+	return string(from.passphrase) != string(passphrase(r, v.ID)) && checkUnused(r, v, false) != nil
+}
 
 func restored(tx *state.Txn, v *Volume, j *Job, err *structs.Error, now structs.Time) {
 	if err == nil { // otherwise the volume may still have its old data
@@ -238,13 +258,17 @@ var BackupDelete = fsm.RegisterOnce(310, "volume-backup-delete",
 		if HasIncrements(tx, b) {
 			return fsm.None{}, Invalid("backup", "Incremental backups exist for this backup.")
 		}
-		backupTable.Delete(tx, string(b.ID))
-		keyTable.Delete(tx, string(b.ID))
-		addUsage(tx, b.ProjectID, b.charge(), -1)
-		images.DropImage(tx, b.ImageID())
-		images.DropImage(tx, indexID(b.ID))
+		removeBackup(tx, b)
 		return fsm.None{}, nil
 	}).Since(fsm.FormatVolumes)
+
+func removeBackup(tx *state.Txn, b *Backup) {
+	backupTable.Delete(tx, string(b.ID))
+	keyTable.Delete(tx, string(b.ID))
+	addUsage(tx, b.ProjectID, b.charge(), -1)
+	images.DropImage(tx, b.ImageID())
+	images.DropImage(tx, indexID(b.ID))
+}
 
 // BackupUpdateRequest changes the record of a backup. The status available is KindInvalid for a
 // backup without data.

@@ -121,7 +121,7 @@ var endings = map[JobKind]ending{
 	JobManageSnapshot: {apply: snapshotTaken},
 	JobDeleteSnapshot: {apply: snapshotDeleted},
 	JobRevert:         {during: Reverting, failed: Error, apply: reverted},
-	JobReimage:        {during: Downloading, failed: Error},
+	JobReimage:        {during: Downloading, failed: Error, apply: reimaged},
 	JobUpload:         {during: Uploading, apply: uploaded},
 	JobBackup:         {during: BackingUp, apply: backedUp},
 	JobRestore:        {during: RestoringBackup, failed: ErrorRestoring, apply: restored},

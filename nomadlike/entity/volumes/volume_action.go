@@ -195,6 +195,9 @@ type ReimageRequest struct {
 	Action
 	ImageID  structs.ImageID `codec:"i"`
 	Reserved bool            `codec:"res,omitempty"`
+	// SnapshotID has the data of an image that only lists snapshots. BackupID is then a new id.
+	SnapshotID structs.SnapshotID `codec:"s,omitempty" since:"16"`
+	BackupID   structs.BackupID   `codec:"b,omitempty" since:"16"`
 }
 
 // VolumeReimage writes an image to a volume.
@@ -209,21 +212,29 @@ var VolumeReimage = registerAction(304, "volume-reimage", func(tx *state.Txn, v 
 	if len(v.Hosts) > 0 {
 		return Invalid("volume", "An instance uses volume %s. Rebuild the instance to change its image.", v.ID)
 	}
+	if r.SnapshotID != "" {
+		return stageSnapshot(tx, v, r)
+	}
 	v.Status = Downloading
 	v.enqueue(Job{Kind: JobReimage, ImageID: r.ImageID, RequestID: r.RequestID})
 	return takeImage(tx, v, r.ImageID)
 })
 
-// takeImage checks that an image can be written to a volume, and gives the volume its metadata.
-func takeImage(r state.Reader, v *Volume, image structs.ImageID) error {
+// checkOverwrite refuses to write an image to a volume that is shared or has no storage.
+func checkOverwrite(r state.Reader, v *Volume) error {
 	if len(slices.Collect(VolumeAttachments(r, v.ID))) > 1 {
 		return structs.Errorf(structs.KindConflict, "Cannot re-image a volume which is attached to more than one server.")
 	}
 	if v.NoData {
 		return Invalid("volume", "Volume %s could not be created. Delete it and create another.", v.ID)
 	}
+	return nil
+}
+
+// takeImage checks that an image can be written to a volume, and gives the volume its metadata.
+func takeImage(r state.Reader, v *Volume, image structs.ImageID) error {
 	from, err := imageSource(r, image)
-	if err := cmp.Or(err, checkUnread(r, v)); err != nil {
+	if err := cmp.Or(checkOverwrite(r, v), err, checkUnread(r, v)); err != nil {
 		return err
 	}
 	return v.inherit(from)

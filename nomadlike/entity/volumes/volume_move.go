@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -124,12 +125,35 @@ var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *V
 	if err := cmp.Or(v.checkNewType(tx, t, r.TypeID), v.checkMovable(tx, "retype it", Available, InUse)); err != nil {
 		return err
 	}
+	if err := retypeSnapshots(tx, v, t.ID, r.Now); err != nil {
+		return err
+	}
 	v.TypeID, v.Multiattach = t.ID, t.Multiattach()
 	if v.Shared != "" {
 		return v.checkSharedType(tx, t)
 	}
 	return fitCopies(tx, v, t, r)
 })
+
+// retypeSnapshots gives the snapshots of a volume its new type, whose quotas must have room for them and the
+// volume together. After an error the command must fail.
+func retypeSnapshots(tx *state.Txn, v *Volume, t structs.VolumeTypeID, now structs.Time) error {
+	if !settings.Reached(tx, fsm.FormatOwners) {
+		return nil
+	}
+	for _, old := range slices.Collect(VolumeSnapshots(tx, v.ID)) {
+		if old.TypeID == t {
+			continue
+		}
+		if err := checkQuota(tx, old.ProjectID, []charge{{TypeQuota(QuotaSnapshots, t), 1}}); err != nil {
+			return err
+		}
+		s := *old
+		s.TypeID = t
+		putSnapshot(tx, &s, now)
+	}
+	return checkQuota(tx, v.ProjectID, v.chargeOfType(t))
+}
 
 // checkNewType refuses the type with an id for a volume. t is nil if there is none.
 func (v *Volume) checkNewType(r state.Reader, t *Type, id structs.VolumeTypeID) error {

@@ -18,7 +18,7 @@ type SimulatedNetwork struct {
 }
 
 // watchSimulatedNetworks receives the networks of the host from the server at addr, and answers the checks
-// of their ports. With HostConfig.Simulated, it also reports the ports in each change as connected.
+// of their ports. It reports subports as connected, which no operation does, and with HostConfig.Simulated all ports.
 func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch uint64) error {
 	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Network.Watch")
 	if err != nil {
@@ -37,10 +37,8 @@ func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch ui
 			return err
 		}
 		change := own.change()
-		if checker.Apply(change); simulated == nil {
-			continue
-		}
-		for part := range slices.Chunk(connectedPorts(change), maxReport) {
+		checker.Apply(change)
+		for part := range slices.Chunk(connectedPorts(change, simulated == nil), maxReport) {
 			err = deliver(ctx, h, "Network.Report", &networks.ReportPortsRequest{HostSession: session, Ports: part})
 		}
 	}
@@ -71,9 +69,12 @@ func (o *ownPorts) change() *networks.HostViewChange {
 	return c
 }
 
-func connectedPorts(c *networks.HostViewChange) (reports []networks.PortReport) {
+func connectedPorts(c *networks.HostViewChange, onlySubports bool) (reports []networks.PortReport) {
 	add := func(ports []networks.HostPort) {
 		for i := range ports {
+			if onlySubports && ports[i].Parent == nil {
+				continue
+			}
 			r := networks.PortReport{PortID: ports[i].ID, Generation: ports[i].Generation, Status: networks.PortActive}
 			if ports[i].AdminDown {
 				r.Status = networks.PortDown

@@ -76,7 +76,8 @@ func (c *clusterNetworks) Connect(ctx context.Context, caller policy.Caller, cho
 		req *instances.InstanceCreateRequest) ([]structs.InstanceID, error) {
 		connected := commands.WithPorts(req, ports, nomadlike.NewClusteredUUID)
 		ids, err := commands.InstanceConnectedCreate.Propose(ctx, c.core, connected)
-		return ids, invalidIf(err, networks.ReasonAddressAllocated, networks.ReasonNoAddress)
+		return ids, invalidIf(err, networks.ReasonAddressAllocated, networks.ReasonNoAddress,
+			networks.ReasonGroupConflict)
 	}}, nil
 }
 

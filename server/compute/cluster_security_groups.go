@@ -268,7 +268,7 @@ func (c *clusterNetworks) AddSecurityGroup(ctx context.Context, caller policy.Ca
 	if err == nil && n == 0 {
 		return notFound("instance_id %s could not be found as device id on any ports", ins.ID)
 	}
-	return err
+	return invalidIf(err, networks.ReasonGroupConflict)
 }
 
 // RemoveSecurityGroup takes all ports of an instance out of a group.

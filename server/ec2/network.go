@@ -17,6 +17,7 @@ import (
 var networkCodes = map[networks.Reason]string{
 	networks.ReasonGatewayNotFound:      "Gateway.NotAttached",
 	networks.ReasonGroupNotFound:        "InvalidGroup.NotFound",
+	networks.ReasonGroupConflict:        "InvalidParameterCombination",
 	networks.ReasonRuleExists:           "InvalidPermission.Duplicate",
 	networks.ReasonRuleRepeated:         "InvalidPermission.Duplicate",
 	networks.ReasonAddressAllocated:     "InvalidIPAddress.InUse",

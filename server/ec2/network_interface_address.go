@@ -165,6 +165,16 @@ func (a assignment) assigned(c *call) ([]string, error) {
 	return texts[max(0, len(texts)-a.count):], nil
 }
 
+// disassociateFrom frees the elastic IP of a private address that an interface gives up, as AWS does.
+func disassociateFrom(c *call, id structs.PortID, a netip.Addr) error {
+	for _, f := range slices.Collect(networks.PortFloatingIPs(c.state(), id)) {
+		if f.FixedIP == a {
+			return leadAddress(c, f, "", netip.Addr{})
+		}
+	}
+	return nil
+}
+
 func unassign(c *call, id string, texts []string, version int) (done, error) {
 	p, err := ownInterface(c, id)
 	if err != nil {
@@ -181,6 +191,9 @@ func unassign(c *call, id string, texts []string, version int) (done, error) {
 			return done{}, unsupported("The address %s is from SLAAC, and cannot be removed.", text)
 		}
 		rest = slices.Delete(rest, i, i+1)
+		if err := disassociateFrom(c, p.ID, a); err != nil {
+			return done{}, err
+		}
 	}
 	return result(updatePort(c, p.ID, func(p *networks.Port) { p.FixedIPs = rest }, "fixed_ips"))
 }

@@ -79,7 +79,17 @@ func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) str
 	}
 	k.check = func(rd state.Reader, caller policy.Caller, old *T, spec *S, given Given) error {
 		v := k.record(spec)
-		if err := check(rd, caller, old, spec, given); err != nil || of(v) == "" || old != nil && of(old) == of(v) {
+		if err := check(rd, caller, old, spec, given); err != nil {
+			return err
+		}
+		var had structs.QoSPolicyID
+		if old != nil {
+			had = of(old)
+		}
+		if had == of(v) {
+			return nil
+		}
+		if err := s.checkQoSRemoval(rd, caller, had, v); err != nil || of(v) == "" {
 			return err
 		}
 		if _, err := s.QoSPolicies.find(rd, caller, of(v)); err != nil {
@@ -88,6 +98,21 @@ func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) str
 		return checkHosts(rd, v)
 	}
 	return k
+}
+
+// checkQoSRemoval refuses to take a policy from a resource unless the caller may use that policy. Operators
+// impose limits with policies that they do not share. id may be "".
+func (s *Service) checkQoSRemoval(rd state.Reader, caller policy.Caller, id structs.QoSPolicyID, resource any) error {
+	if router, ok := resource.(*networks.Router); ok && router.ExternalID == "" { // it goes with the gateway
+		return nil
+	}
+	old := networks.GetQoSPolicy(rd, id)
+	if old == nil || s.QoSPolicies.Shows(rd, caller, old) {
+		return nil
+	}
+	e := structs.Errorf(structs.KindForbidden, "Only a user with access to QoS policy %s can remove or replace it.", id)
+	e.Reason = "PolicyRemoveAuthorizationError"
+	return e
 }
 
 // addQoS lets networks, ports, routers and floating IPs have QoS policies.

@@ -63,7 +63,7 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 	return kind[structs.SecurityGroupRuleID, networks.SecurityGroupRule, networks.SecurityGroupRule]{
 		name: "security_group_rule", quota: networks.QuotaRule,
 		get: networks.GetSecurityGroupRule, all: networks.SecurityGroupRules, owned: networks.ProjectSecurityGroupRules,
-		indexes: securityGroupRuleIndexes,
+		indexes: securityGroupRuleIndexes, foreign: rulesInGroupsOf,
 		missing: func(id structs.SecurityGroupRuleID) error {
 			return notFound(networks.ReasonRuleNotFound, "Security group rule %s does not exist", id)
 		},
@@ -106,6 +106,15 @@ func (s *Service) securityGroupRuleKind() kind[structs.SecurityGroupRuleID, netw
 			return err
 		},
 	}
+}
+
+// rulesInGroupsOf iterates over the rules in the groups of a project, whoever has added them.
+func rulesInGroupsOf(rd state.Reader, p structs.ProjectID) iter.Seq[*networks.SecurityGroupRule] {
+	var all []*networks.SecurityGroupRule
+	for g := range networks.ProjectSecurityGroups(rd, p) {
+		all = append(all, networks.StoredRules(rd, g.ID)...)
+	}
+	return slices.Values(all)
 }
 
 // ReplaceRules gives rules other conditions and descriptions, for a caller who may delete and create them.

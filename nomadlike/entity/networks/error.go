@@ -32,6 +32,7 @@ const (
 	ReasonServicePortInUse       Reason = "ServicePortInUse"
 	ReasonRouterInUse            Reason = "RouterInUse"
 	ReasonGroupInUse             Reason = "SecurityGroupInUse"
+	ReasonGroupConflict          Reason = "SecurityGroupConflict"
 	ReasonGroupIsDefault         Reason = "SecurityGroupCannotRemoveDefault"
 	ReasonGroupCannotRename      Reason = "SecurityGroupCannotUpdateDefault"
 	ReasonDefaultGroupExists     Reason = "SecurityGroupDefaultAlreadyExists"

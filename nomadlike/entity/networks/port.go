@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -358,7 +359,7 @@ func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) 
 		}
 		p.Groups = []structs.SecurityGroupID{DefaultGroupID(p.ProjectID)}
 	}
-	if err := cmp.Or(checkGroups(tx, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
+	if err := cmp.Or(checkGroups(tx, nil, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
 		return nil, err
 	}
 	if spec.Entitled && !Entitled(tx, &Port{}, p) {
@@ -394,13 +395,25 @@ func chooseMAC(r state.Reader, p *Port) error {
 	return nil
 }
 
-func checkGroups(tx *state.Txn, p *Port) error {
+// checkGroups sorts and checks the groups of a port. old has those that it was in before.
+func checkGroups(tx *state.Txn, old []structs.SecurityGroupID, p *Port) error {
 	slices.Sort(p.Groups)
 	p.Groups = slices.Compact(p.Groups)
+	stateless, joins := 0, false
 	for _, id := range p.Groups {
-		if GetSecurityGroup(tx, id) == nil {
+		g := GetSecurityGroup(tx, id)
+		if g == nil {
 			return groupNotFound(id)
 		}
+		if g.Stateless {
+			stateless++
+		}
+		joins = joins || !slices.Contains(old, id)
+	}
+	// Hosts track all connections of a port, or none. A port that has both kinds already accepts other changes.
+	mixed := stateless > 0 && stateless < len(p.Groups)
+	if mixed && joins && settings.Reached(tx, fsm.FormatOwners) {
+		return errorf(ReasonGroupConflict, "A port cannot have both stateful and stateless security groups.")
 	}
 	return nil
 }
@@ -592,12 +605,12 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		if err := chooseAddresses(tx, p, old.FixedIPs); err != nil {
 			return nil, err
 		}
-		if err := checkServiceAddresses(old, p); err != nil {
+		if err := cmp.Or(checkServiceAddresses(old, p), checkFloatingTargets(tx, p)); err != nil {
 			return nil, err
 		}
 		dropFloatingIPs(tx, old, p.FixedIPs, r.Now)
 	}
-	if err := cmp.Or(checkGroups(tx, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
+	if err := cmp.Or(checkGroups(tx, old.Groups, p), checkQoSPolicy(tx, p.QoSPolicyID)); err != nil {
 		return nil, err
 	}
 	if r.Entitled && !Entitled(tx, old, p) {
@@ -609,10 +622,40 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 	}
 	p.changed(r.Now)
 	putBindings(tx, p)
+	notifyAddresses(tx, old, p)
 	if v := routerOf(tx, p); v != nil {
 		return p, checkRoutes(tx, v)
 	}
 	return p, nil
+}
+
+var addressHooks []func(*state.Txn, structs.PortID)
+
+// OnAddressChange registers a function that is called after a user has changed or removed the fixed IPs of a
+// port. Call it from init.
+func OnAddressChange(hook func(*state.Txn, structs.PortID)) {
+	addressHooks = append(addressHooks, hook)
+}
+
+func notifyAddresses(tx *state.Txn, old, p *Port) {
+	if slices.Equal(old.FixedIPs, p.FixedIPs) || !settings.Reached(tx, fsm.FormatOwners) {
+		return
+	}
+	for _, hook := range addressHooks {
+		hook(tx, p.ID)
+	}
+}
+
+// checkFloatingTargets refuses to take an address from a port while a floating IP leads to it.
+func checkFloatingTargets(r state.Reader, p *Port) error {
+	for f := range PortFloatingIPs(r, p.ID) {
+		kept := slices.ContainsFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.Address == f.FixedIP })
+		if !kept && settings.Reached(r, fsm.FormatOwners) {
+			return errorf(ReasonBadRequest, "Bad port request: floating IP %s leads to the fixed IP %s. Keep that "+
+				"address, or disassociate the floating IP first.", f.Address, f.FixedIP)
+		}
+	}
+	return nil
 }
 
 // checkServiceAddresses refuses changes of addresses that other records depend on. The ports of
@@ -655,6 +698,7 @@ func MarkPortDeleted(tx *state.Txn, r *PortDeleteRequest, by structs.UserID) err
 	p.FixedIPs, p.AddressPairs, p.Groups = nil, nil, nil
 	p.changed(r.Now)
 	portTable.Put(tx, p)
+	notifyAddresses(tx, old, p)
 	return nil
 }
 

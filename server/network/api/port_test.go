@@ -176,3 +176,39 @@ func TestVersions(t *testing.T) {
 		"links": []any{map[string]any{"rel": "self", "href": c.url + "/network/v2.0/"}}}}}, v)
 	http.DefaultClient.CloseIdleConnections()
 }
+
+func TestPortHasOneKindOfGroups(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	n, _ := c.network(member, "blue")
+	stateless := c.make(member, "security_group", `"name": "a", "stateful": false`)
+	both := `"security_groups": ["` + stateless + `", "` + c.make(member, "security_group", `"name": "b"`) + `"]`
+	c.post(member, "/ports", `{"port": {"network_id": "`+n+`", `+both+`}}`).refused(409, "SecurityGroupConflict")
+	port := "/ports/" + c.make(member, "port", `"network_id": "`+n+`"`)
+	c.put(member, port, `{"port": {`+both+`}}`).refused(409, "SecurityGroupConflict")
+	c.put(member, port, `{"port": {"security_groups": ["`+stateless+`"]}}`).want(200)
+}
+
+func TestOwnerOfAGroupListsAllItsRules(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	group := c.make(other, "security_group", `"name": "a"`)
+	before := len(c.get(other, "/security-group-rules").list("security_group_rules"))
+	c.make(admin, "security_group_rule", `"direction": "ingress", "security_group_id": "`+group+`"`)
+	require.Len(t, c.get(other, "/security-group-rules").list("security_group_rules"), before+1)
+}
+
+func TestPortKeepsTheAddressOfItsFloatingIP(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	n, subnet := c.network(member, "blue")
+	public, _ := c.external()
+	router := c.make(member, "router", `"external_gateway_info": {"network_id": "`+public+`"}`)
+	c.put(member, "/routers/"+router+"/add_router_interface", `{"subnet_id": "`+subnet+`"}`).want(200)
+	port := c.make(member, "port", `"network_id": "`+n+`"`)
+	address := c.make(member, "floatingip", `"floating_network_id": "`+public+`", "port_id": "`+port+`"`)
+	c.put(member, "/ports/"+port, `{"port": {"fixed_ips": []}}`).refused(400, "BadRequest")
+	wish := `{"subnet_id": "` + subnet + `"}`
+	c.put(member, "/ports/"+port, `{"port": {"fixed_ips": [`+wish+`, `+wish+`]}}`).want(200)
+	require.Equal(t, port, c.get(member, "/floatingips/"+address).json("floatingip")["port_id"])
+}

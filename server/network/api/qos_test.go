@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -107,4 +108,33 @@ func TestOlderHostsRefuseRestrictions(t *testing.T) {
 	_, err := network.PutProviderRule(t.Context(), c.core,
 		networks.ProviderRule{Name: "tcp", Drop: networks.Drop{Protocol: "tcp"}})
 	require.ErrorContains(t, err, "host old cannot enforce provider rules")
+}
+
+func TestMemberCannotLiftAPrivatePolicy(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	policy := func(attributes string) string {
+		made := c.post(admin, "/qos/policies", `{"policy": {"project_id": "p2"`+attributes+`}}`)
+		return `"` + made.want(201).json("policy")["id"].(string) + `"`
+	}
+	private, shared := policy(""), policy(`, "shared": true`)
+	n, _ := c.network(member, "blue")
+	public, _ := c.external()
+	port := c.make(member, "port", `"network_id": "`+n+`"`)
+	address := c.make(member, "floatingip", `"floating_network_id": "`+public+`"`)
+	router := c.make(member, "router", `"name": "r"`)
+	for path, body := range map[string]string{
+		"/networks/" + n:          `{"network": {"qos_policy_id": %s}}`,
+		"/ports/" + port:          `{"port": {"qos_policy_id": %s}}`,
+		"/floatingips/" + address: `{"floatingip": {"qos_policy_id": %s}}`,
+		"/routers/" + router: `{"router": {"external_gateway_info": {"network_id": "` + public +
+			`", "qos_policy_id": %s}}}`,
+	} {
+		c.put(admin, path, fmt.Sprintf(body, private)).want(200)
+		c.put(member, path, fmt.Sprintf(body, "null")).refused(403, "PolicyRemoveAuthorizationError")
+		c.put(member, path, fmt.Sprintf(body, shared)).refused(403, "PolicyRemoveAuthorizationError")
+		c.put(member, path, fmt.Sprintf(body, private)).want(200)
+		c.put(admin, path, fmt.Sprintf(body, shared)).want(200)
+		c.put(member, path, fmt.Sprintf(body, "null")).want(200)
+	}
 }

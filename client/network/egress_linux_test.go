@@ -238,3 +238,27 @@ func TestEgressOfIPv6(t *testing.T) {
 	require.True(t, w.hears(l, two, b.FixedIPs[1].Address))
 	require.False(t, w.hears(l, one, a.FixedIPs[1].Address))
 }
+
+// TestBlackhole takes the target from a route of one subnet, whose packets must not take the default route instead.
+func TestBlackhole(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	w, external, open := l.newWorld(), l.external(), l.openGroup()
+	red, blue := l.network(networks.Network{}, "10.0.1.0/24"), l.network(networks.Network{}, "10.0.2.0/24")
+	router := l.router(external, red, blue)
+	l.gatewayHost(router, l.hosts[1])
+	for _, h := range l.hosts {
+		a, b := l.port(h, red, open), l.port(h, blue, open)
+		l.restrict(router, nil)
+		relying, other := h.boot(a), h.boot(b)
+		for _, destination := range []netip.Prefix{host(w.beyond), everyIPv4} {
+			relying.reaches(l, w.beyond)
+			l.restrict(router, nil, networks.Egress{SubnetID: a.FixedIPs[0].SubnetID,
+				Routes: []networks.Route{{Destination: destination}}})
+			require.False(t, w.hears(l, relying, relying.address))
+			relying.reaches(l, other.address)
+			other.reaches(l, w.beyond)
+			l.restrict(router, nil)
+		}
+	}
+}

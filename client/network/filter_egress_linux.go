@@ -10,15 +10,54 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
-// restrict adds the chain that enforces the egress modes to a router's table of one IP version. It runs before
-// the translation, so that a floating IP of the same router counts as outside. It has no state: a change also
-// ends the connections that exist.
-func (t *transaction) restrict(table *nftables.Table, e *egress) {
+// restrict adds the chains that enforce egress modes and blackholes to a router's table of one IP version. They run
+// before the translation, so that a floating IP of the same router counts as outside. They have no state: a change
+// also ends the connections that exist.
+func (t *transaction) restrict(table *nftables.Table, n *nat) {
 	const beforeTranslation = -150
-	if len(e.subnets) > 0 {
-		t.hook(table, "egress", nftables.ChainHookPrerouting, beforeTranslation,
-			e.rules(table.Family == nftables.TableFamilyIPv4)...)
+	ipv4 := table.Family == nftables.TableFamilyIPv4
+	if len(n.egress.subnets) > 0 {
+		t.hook(table, "egress", nftables.ChainHookPrerouting, beforeTranslation, n.egress.rules(ipv4)...)
 	}
+	if len(n.verdicts) > 0 {
+		t.hook(table, "blackholes", nftables.ChainHookPrerouting, beforeTranslation, verdictRules(n.verdicts, ipv4)...)
+	}
+}
+
+func verdictRules(verdicts []routeVerdict, ipv4 bool) [][]expr.Any {
+	rules := destinationRules(ipv4, expr.VerdictAccept, onLink...)
+	for _, v := range verdicts {
+		kind := expr.VerdictAccept
+		if v.drop {
+			kind = expr.VerdictDrop
+		}
+		rules = append(rules, destinationRules(ipv4, kind, v.destination)...)
+	}
+	return rules
+}
+
+// destinationRules returns a rule with the verdict for each destination of one IP version.
+func destinationRules(ipv4 bool, kind expr.VerdictKind, all ...destination) (rules [][]expr.Any) {
+	_, target := addressOffsets(ipv4)
+	for _, d := range all {
+		if d.prefix.Addr().Is4() != ipv4 {
+			continue
+		}
+		rule := slices.Concat(within(expr.PayloadBaseNetworkHeader, target, d.prefix), then(kind))
+		if d.from != "" {
+			rule = slices.Concat(deviceBegins(expr.MetaKeyIIFNAME, d.from), rule)
+		}
+		rules = append(rules, rule)
+	}
+	return rules
+}
+
+// addressOffsets returns where an IP header has its addresses.
+func addressOffsets(ipv4 bool) (source, target uint32) {
+	if ipv4 {
+		return 12, 16
+	}
+	return 8, 24
 }
 
 // guardTransits drops the frames that instances send to an address of transitSet.
@@ -33,10 +72,7 @@ var onLink = []destination{{prefix: netip.MustParsePrefix("fe80::/10")}, {prefix
 // rules accepts a packet for the outside only if both its source and the device that it came by allow that: a
 // port with an address pair can send from the addresses of other subnets.
 func (e *egress) rules(ipv4 bool) [][]expr.Any {
-	source, target := uint32(8), uint32(24)
-	if ipv4 {
-		source, target = 12, 16
-	}
+	source, target := addressOffsets(ipv4)
 	pass, refuse := then(expr.VerdictAccept), then(expr.VerdictDrop)
 	by := func(device string) []expr.Any { return deviceBegins(expr.MetaKeyIIFNAME, device) }
 	at := func(offset uint32, p netip.Prefix) []expr.Any {
@@ -44,17 +80,8 @@ func (e *egress) rules(ipv4 bool) [][]expr.Any {
 	}
 	toFixed, toFloating := floatingMaps()
 
-	var arriving, inside, allowed, others [][]expr.Any
-	for _, d := range slices.Concat(e.inside, onLink) {
-		if d.prefix.Addr().Is4() != ipv4 {
-			continue
-		}
-		rule := slices.Concat(at(target, d.prefix), pass)
-		if d.from != "" {
-			rule = slices.Concat(by(d.from), rule)
-		}
-		inside = append(inside, rule)
-	}
+	var arriving, allowed, others [][]expr.Any
+	inside := destinationRules(ipv4, expr.VerdictAccept, slices.Concat(e.inside, onLink)...)
 	anyOpen := false
 	for _, s := range e.subnets {
 		if s.Subnet.Addr().Is4() != ipv4 {

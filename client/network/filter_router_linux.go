@@ -15,13 +15,13 @@ func (t *transaction) guardRouter(n *nat, floating *nftables.Set) {
 	t.hook(floating.Table, "arrivals", nftables.ChainHookForward, 0, n.arrivalRules()...)
 	t.hook(floating.Table, "departures", nftables.ChainHookPostrouting, afterTranslation,
 		n.departureRules(floating)...)
-	t.restrict(floating.Table, &n.egress)
+	t.restrict(floating.Table, n)
 	if !hasIPv6() {
 		return
 	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
 	t.replaceTable(table)
-	t.restrict(table, &n.egress)
+	t.restrict(table, n)
 	t.hook(table, "arrivals", nftables.ChainHookForward, 0, slices.Concat(dropSources(gatewayPrefix, 8, n.inside6),
 		dropSources(floatingPrefix, 8, []netip.Prefix{everyIPv6}))...) // floating IPs are IPv4 only
 	t.hook(table, "departures", nftables.ChainHookPostrouting, afterTranslation,

@@ -85,3 +85,33 @@ func (e *egress) translated() []egressSubnet {
 		return !e.last || s.Mode != networks.EgressNAT
 	})
 }
+
+// routeVerdict says whether the packets for a destination are dropped or routed.
+type routeVerdict struct {
+	destination
+	drop bool
+}
+
+// routeVerdicts returns the blackholes of a router among its other destinations. The first one that matches a
+// packet decides: the longest prefix, and of equal ones the blackhole.
+func routeVerdicts(r *networks.HostRouter) []routeVerdict {
+	if len(r.Blackholes) == 0 {
+		return nil
+	}
+	var all []routeVerdict
+	for _, b := range r.Blackholes {
+		all = append(all, routeVerdict{destination{b.Destination, deviceName(routerPrefix, b.PortID)}, true})
+	}
+	routed := []netip.Prefix{host(metadataIPv4)}
+	for _, i := range r.Interfaces {
+		routed = append(routed, i.Addresses...)
+	}
+	for _, extra := range r.Routes {
+		routed = append(routed, extra.Destination)
+	}
+	for _, p := range routed {
+		all = append(all, routeVerdict{destination: destination{prefix: p.Masked()}})
+	}
+	slices.SortStableFunc(all, func(a, b routeVerdict) int { return b.prefix.Bits() - a.prefix.Bits() })
+	return all
+}

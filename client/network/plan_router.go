@@ -40,6 +40,8 @@ type nat struct {
 	inside6  []netip.Prefix
 	gateway  []netip.Prefix // addresses of the gateway, if it is on this host
 	egress   egress
+	// verdicts is empty unless the router has blackholes.
+	verdicts []routeVerdict
 }
 
 // transitNextHop stands for the gateway host in the routes of the other hosts. Nothing has the
@@ -89,6 +91,7 @@ func (b *planner) addRouter(r *networks.HostRouter) {
 	}
 	b.addExtraRoutes(&space, r)
 	b.addEgress(&space, r)
+	space.nat.verdicts = routeVerdicts(r)
 	b.spaces = append(b.spaces, space)
 }
 

@@ -274,7 +274,7 @@ func init() {
 	write("CreateRoute", update, func(c *call, in *targetInput) (done, error) { return in.set(c, false) }).
 		differs("A route to a gateway must be a default route. A route to an interface applies to the whole " +
 			"VPC, and is refused if another table has another target for its destination. One in the state " +
-			"`blackhole` drops nothing: the packets take the next route that matches.")
+			"`blackhole` drops the packets of its own table's subnets.")
 	write("ReplaceRoute", update, func(c *call, in *targetInput) (done, error) { return in.set(c, true) })
 	write("DeleteRoute", update,
 		func(c *call, in *routeInput) (done, error) { return in.change(c, ec2s.Target{}, false) })

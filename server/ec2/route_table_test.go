@@ -2,6 +2,7 @@ package ec2
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -75,8 +76,20 @@ func TestRoutesToInterfaces(t *testing.T) {
 	c.no("UnsupportedOperation", "CreateRoute", route(main, "192.168.1.0/24", two)...)
 	c.no("UnsupportedOperation", "CreateRoute", route(main, "0.0.0.0/0", one)...)
 	c.no("InvalidParameterValue", "CreateRoute", route(main, "10.0.5.0/24", one)...)
+
+	_, err := c.o.Network.Ports.Update(t.Context(), c.member.Caller, entity(c, interfaces, one).ID,
+		network.Change[networks.PortSpec]{Apply: func(s *networks.PortSpec) {
+			s.Port.FixedIPs = []networks.FixedIP{{Address: netip.MustParseAddr("10.0.1.77")}}
+		}})
+	require.NoError(t, err)
+	require.Equal(t, "[{192.168.0.0/16 10.0.1.77}]", fmt.Sprint(entity(c, vpcs, s.vpc).Routes))
+	require.Empty(t, c.hostRouter(s.vpc, true).Blackholes)
+
 	c.do("DeleteNetworkInterface", "NetworkInterfaceId", one)
 	require.Empty(t, entity(c, vpcs, s.vpc).Routes)
+	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 2)
+	c.do("DeleteRoute", "RouteTableId", main, "DestinationCidrBlock", "192.168.0.0/16")
+	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 1, "only the subnet of the other table")
 }
 
 func TestIPv6Blocks(t *testing.T) {
@@ -115,6 +128,7 @@ func TestRouteThatTheNetworkAPIHasRemovedIsNotActive(t *testing.T) {
 	require.NoError(t, err)
 	c.wantEgress(s.vpc, "10.0.1.0/24 floating", "10.0.2.0/24 none")
 	require.Contains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
+	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 1)
 	c.do("ReplaceRoute", route...)
 	require.NotContains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -21,7 +22,7 @@ type RouteTable struct {
 	Routes    []Route           `codec:"r,omitempty"`
 }
 
-// Route is a route of a table. It stays when its target goes, and then has no effect.
+// Route is a route of a table. It stays when its target goes, and then drops its packets.
 type Route struct {
 	Destination netip.Prefix `codec:"d"`
 	Target      Target       `codec:"t"`
@@ -80,10 +81,22 @@ var tableTable = state.NewTable("ec2_route_tables", func(t *RouteTable) []string
 func init() {
 	Taggable("ec2_route_tables")
 	state.AfterDelete("ports", func(tx *state.Txn, id []string) { // the next port with the address must get nothing
-		if t := tableTable.First(tx, "port", id...); t != nil {
+		followPort(tx, structs.PortID(id[0]))
+	})
+	networks.OnAddressChange(followPort)
+	settings.OnFormat(fsm.FormatOwners, func(tx *state.Txn) { // fills in networks.Egress.Routes
+		for _, t := range slices.Collect(tableTable.Scan(tx, "port")) {
 			reapplyTables(tx, t.VPCID)
 		}
 	})
+}
+
+// followPort gives the routes to an interface its present address.
+func followPort(tx *state.Txn, id structs.PortID) {
+	t := tableTable.First(tx, "port", string(id))
+	if t != nil {
+		reapplyTables(tx, t.VPCID)
+	}
 }
 
 // MainTable returns the route table for the subnets of a VPC that have no other.
@@ -139,7 +152,7 @@ func (route Route) Leads(r state.Reader, vpc structs.RouterID) bool {
 }
 
 // Active reports whether the router forwards by this route. A route to an interface becomes inactive
-// when the Network API removes its extra route or changes the interface's address.
+// when the Network API removes its extra route.
 func (route Route) Active(r state.Reader, vpc structs.RouterID) bool {
 	if route.Target.PortID != "" {
 		return slices.Contains(networks.GetRouter(r, vpc).Routes, route.extra(r, vpc))
@@ -164,6 +177,10 @@ func (route Route) extra(r state.Reader, vpc structs.RouterID) networks.Route {
 func (t *RouteTable) egress(r state.Reader) networks.Egress {
 	e := networks.Egress{Mode: networks.EgressNone, NoIPv6: true}
 	for _, route := range t.Routes {
+		if route.Target.PortID != "" && settings.Reached(r, fsm.FormatOwners) {
+			hop := route.extra(r, t.VPCID).NextHop
+			e.Routes = append(e.Routes, networks.Route{Destination: route.Destination, NextHop: hop})
+		}
 		g := gatewayTable.Get(r, route.Target.GatewayID)
 		switch attached := g != nil && g.VPCID == t.VPCID; {
 		case route.Destination == everyIPv6:
@@ -200,9 +217,11 @@ func applyTables(tx *state.Txn, id structs.RouterID, now structs.Time) error {
 			}
 		}
 	}
-	if !slices.ContainsFunc(egress, func(e networks.Egress) bool { return e.Mode != networks.EgressOpen || e.NoIPv6 }) {
+	restricts := slices.ContainsFunc(egress, networks.Egress.Restricts)
+	if !restricts && !slices.ContainsFunc(egress, func(e networks.Egress) bool { return len(e.Routes) > 0 }) {
 		egress = nil
-	} else if len(router.Egress) == 0 {
+	}
+	if restricts && !slices.ContainsFunc(router.Egress, networks.Egress.Restricts) {
 		if err := checkHosts(tx, id); err != nil {
 			return err
 		}
@@ -225,8 +244,8 @@ func applyTables(tx *state.Txn, id structs.RouterID, now structs.Time) error {
 	return nil
 }
 
-// reapplyTables is applyTables after something that tables refer to has gone. That adds no route and no first
-// restriction, and so cannot fail.
+// reapplyTables is applyTables after something that tables refer to has gone or changed. That adds no first
+// restriction. It fails only if a route revives while the router has no room, and that route then stays a blackhole.
 func reapplyTables(tx *state.Txn, id structs.RouterID) {
 	if router := networks.GetRouter(tx, id); router != nil {
 		_ = applyTables(tx, id, router.UpdatedAt)

@@ -26,6 +26,23 @@ type Egress struct {
 	// NATPort has the floating IP of EgressNAT. While it has none that works, the mode is EgressNone.
 	NATPort structs.PortID `codec:"nat,omitempty"`
 	NoIPv6  bool           `codec:"no6,omitempty"` // IPv6 has EgressNone instead of EgressOpen
+	// Routes are the extra routes that the subnet relies on. While the router lacks one, the subnet's packets for
+	// that destination are dropped. A route whose target is gone has no next hop.
+	Routes []Route `codec:"rt,omitempty" since:"16"`
+}
+
+// Restricts reports whether any packets are kept from the external network.
+func (e Egress) Restricts() bool { return e.Mode != EgressOpen || e.NoIPv6 }
+
+func (e Egress) equal(o Egress) bool {
+	return e.SubnetID == o.SubnetID && e.Mode == o.Mode && e.NATPort == o.NATPort && e.NoIPv6 == o.NoIPv6 &&
+		slices.Equal(e.Routes, o.Routes)
+}
+
+// Blackhole drops the packets that enter a router by an interface, unless a route with a longer prefix matches.
+type Blackhole struct {
+	PortID      structs.PortID `codec:"p"`
+	Destination netip.Prefix   `codec:"d"`
 }
 
 // HostEgress is the mode of a subnet, unless that is EgressOpen.
@@ -48,12 +65,31 @@ func (v *Router) egressOf(r state.Reader, s *Subnet) Egress {
 		i = slices.IndexFunc(v.Egress, func(e Egress) bool { return e.SubnetID == "" })
 	}
 	switch {
-	case i < 0 || s.IPVersion() == 6 && !v.Egress[i].NoIPv6:
+	case i < 0:
 		return Egress{}
-	case s.IPVersion() == 6:
-		return Egress{Mode: EgressNone}
+	case s.IPVersion() == 4:
+		return v.Egress[i]
+	case v.Egress[i].NoIPv6:
+		return Egress{Mode: EgressNone, Routes: v.Egress[i].Routes}
 	}
-	return v.Egress[i]
+	return Egress{Routes: v.Egress[i].Routes}
+}
+
+// Blackholes returns the routes that the subnets of the router rely on and that it lacks.
+func (v *Router) Blackholes(r state.Reader) (all []Blackhole) {
+	if len(v.Egress) == 0 {
+		return nil
+	}
+	for _, p := range RouterInterfaces(r, v.ID) {
+		for _, ip := range p.FixedIPs {
+			for _, route := range v.egressOf(r, GetSubnet(r, ip.SubnetID)).Routes {
+				if route.Destination.Addr().Is4() == ip.Address.Is4() && !slices.Contains(v.Routes, route) {
+					all = append(all, Blackhole{p.ID, route.Destination})
+				}
+			}
+		}
+	}
+	return all
 }
 
 // hostEgress returns the restricted subnets of a router.
@@ -110,7 +146,7 @@ func NeedsEgress(r state.Reader, id structs.NetworkID) bool {
 // SetRouting replaces the restrictions and the extra routes of a router, as a part of a command. It writes
 // nothing if they are the same.
 func SetRouting(tx *state.Txn, old *Router, egress []Egress, routes []Route, now structs.Time) error {
-	if slices.Equal(old.Egress, egress) && slices.Equal(old.Routes, routes) {
+	if slices.EqualFunc(old.Egress, egress, Egress.equal) && slices.Equal(old.Routes, routes) {
 		return nil
 	}
 	v := *old

@@ -120,6 +120,7 @@ type HostRouter struct {
 	FloatingIPs []HostFloatingIP  `codec:"fip,omitempty"`
 	Egress      []HostEgress      `codec:"eg,omitempty"`
 	Forwarded   []HostForwardedIP `codec:"fwd,omitempty"`
+	Blackholes  []Blackhole       `codec:"bh,omitempty"`
 }
 
 // RouterInterface connects a router to a network.
@@ -414,7 +415,8 @@ func (b *viewBuilder) reachable(id structs.NetworkID) bool {
 }
 
 func (b *viewBuilder) router(v *Router) HostRouter {
-	h := HostRouter{ID: v.ID, ProjectID: v.ProjectID, AdminDown: v.AdminDown, Routes: v.Routes}
+	h := HostRouter{ID: v.ID, ProjectID: v.ProjectID, AdminDown: v.AdminDown, Routes: v.Routes,
+		Blackholes: v.Blackholes(b.r)}
 	for _, p := range RouterInterfaces(b.r, v.ID) {
 		h.Interfaces = append(h.Interfaces, RouterInterface{p.ID, p.NetworkID, p.MAC, b.prefixes(p)})
 	}

@@ -33,7 +33,7 @@ type Router struct {
 	GatewayGeneration uint64         `codec:"gwg,omitempty"`
 	// Gateways counts the gateway ports that the router has had.
 	Gateways int `codec:"gws,omitempty"`
-	// Egress is empty if all subnets have EgressOpen. EC2's route tables set it.
+	// Egress is empty if all subnets have EgressOpen and no Routes. EC2's route tables set it.
 	Egress []Egress `codec:"egress,omitempty" since:"12"`
 }
 

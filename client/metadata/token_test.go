@@ -66,6 +66,19 @@ func TestTokens(t *testing.T) {
 	})
 }
 
+func TestIPv6CanBeDisabled(t *testing.T) {
+	t.Parallel()
+	for disabled, want := range map[bool]int{false: 200, true: 403} {
+		find := func(context.Context, structs.NetworkID, netip.Addr) (*guestdata.Guest, error) {
+			return &guestdata.Guest{Options: instances.MetadataOptions{NoIPv6: disabled}}, nil
+		}
+		handler := New(Config{Find: find, Log: newHost().logger()}).Handler("net")
+		overIPv6 := func(r *http.Request) { r.RemoteAddr = "[fe80::5%eth0]:40000" }
+		require.Equal(t, want, ask(handler, "GET", "/latest/meta-data/", "", overIPv6).Code)
+		require.Equal(t, 200, ask(handler, "GET", "/latest/meta-data/", "", nil).Code)
+	}
+}
+
 func TestHopLimit(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

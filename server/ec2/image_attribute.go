@@ -74,18 +74,32 @@ func (in modifyImageInput) normalize() (*modifyImageInput, error) {
 		listed = append(listed, launchPermission{Group: group})
 	}
 	switch p := &in.LaunchPermission; {
-	case in.Attribute == "description" && in.Description == nil:
-		in.Description = &textAttribute{in.Value}
 	case in.Attribute != "" && in.Attribute != "description" && in.Attribute != "launchPermission":
 		return nil, unknownAttribute(in.Attribute)
+	case in.Value != "" && in.Attribute != "description":
+		return nil, combination("Value is only for the attribute description.")
+	case in.Value != "" && in.Description != nil && in.Value != in.Description.Value:
+		return nil, combination("Value and Description differ.")
+	case in.Attribute == "description" && len(listed) > 0:
+		return nil, combination("UserId and UserGroup are only for the attribute launchPermission.")
+	case in.Attribute == "description" && in.Description == nil:
+		in.Description = &textAttribute{in.Value}
 	case in.OperationType == "add":
 		p.Add = slices.Concat(p.Add, listed)
 	case in.OperationType == "remove":
 		p.Remove = slices.Concat(p.Remove, listed)
-	case len(listed) > 0 && len(p.Add)+len(p.Remove) == 0: // Packer sends both forms
-		return nil, missing("OperationType")
 	}
-	if in.Description == nil && len(in.LaunchPermission.Add)+len(in.LaunchPermission.Remove) == 0 {
+	add, remove := in.LaunchPermission.Add, in.LaunchPermission.Remove
+	for _, p := range slices.Concat(listed, add) { // Packer sends both forms
+		added, removed := slices.Contains(add, p), slices.Contains(remove, p)
+		switch {
+		case added && removed:
+			return nil, combination("The permission for %s is both added and removed.", p.Group+p.UserID)
+		case !added && !removed:
+			return nil, missing("OperationType")
+		}
+	}
+	if in.Description == nil && len(add)+len(remove) == 0 {
 		return nil, combination("No attributes specified.")
 	}
 	return &in, nil

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/base64"
 	"net/url"
+	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
@@ -79,24 +81,60 @@ type modifyInstanceInput struct {
 	instanceAttributes
 }
 
+// given returns the names of the attributes that are set, as the parameter Attribute has them.
+func (a *instanceAttributes) given() (names []string) {
+	for name, set := range map[string]bool{ // order-free
+		"instanceType":                      a.InstanceType != nil,
+		"userData":                          a.UserData != nil,
+		"disableApiTermination":             a.DisableAPITermination != nil,
+		"disableApiStop":                    a.DisableAPIStop != nil,
+		"sourceDestCheck":                   a.SourceDestCheck != nil,
+		"groupSet":                          a.GroupID != nil,
+		"blockDeviceMapping":                a.BlockDeviceMapping != nil,
+		"instanceInitiatedShutdownBehavior": a.InstanceInitiatedShutdownBehavior != nil,
+		"ebsOptimized":                      a.EbsOptimized != nil,
+		"enaSupport":                        a.EnaSupport != nil,
+	} {
+		if set {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// attribute returns the one change of a request. If the request has both forms, they must agree.
+func (in *modifyInstanceInput) attribute(hasValue bool) (instanceAttributes, error) {
+	a := in.instanceAttributes
+	if hasValue {
+		if in.Attribute == "" {
+			return a, combination("Value needs the parameter Attribute.")
+		}
+		var older instanceAttributes
+		if err := decodeForm(url.Values{in.Attribute + ".Value": {in.Value}}, &older); err != nil {
+			return a, err
+		}
+		if len(a.given()) > 0 && !reflect.DeepEqual(a, older) {
+			return a, combination("Attribute and Value contradict the other parameters.")
+		}
+		a = older
+	}
+	names := a.given()
+	if len(names) != 1 || (in.Attribute != "" && !strings.EqualFold(in.Attribute, names[0])) {
+		return a, combination("The request must change exactly one attribute.")
+	}
+	return a, nil
+}
+
 // modifyInstanceAttribute returns the UUID of an instance whose type is being changed, and the flavor's id.
 func modifyInstanceAttribute(c *call, in *modifyInstanceInput) ([]string, error) {
 	ins, err := liveInstance(c, in.InstanceID)
 	if err != nil {
 		return nil, err
 	}
-	a := in.instanceAttributes
-	if in.Attribute != "" && c.parameters().Has("Value") {
-		if err := decodeForm(url.Values{in.Attribute + ".Value": {in.Value}}, &a); err != nil {
-			return nil, err
-		}
-	}
-	switch given := slices.DeleteFunc([]bool{a.InstanceType != nil, a.UserData != nil, a.DisableAPITermination != nil,
-		a.DisableAPIStop != nil, a.SourceDestCheck != nil, a.GroupID != nil, a.BlockDeviceMapping != nil,
-		a.InstanceInitiatedShutdownBehavior != nil, a.EbsOptimized != nil, a.EnaSupport != nil},
-		func(set bool) bool { return !set }); {
-	case len(given) != 1:
-		return nil, combination("The request must change exactly one attribute.")
+	a, err := in.attribute(c.parameters().Has("Value"))
+	switch {
+	case err != nil:
+		return nil, err
 	case a.InstanceType != nil:
 		return changeInstanceType(c, ins, a.InstanceType.Value)
 	case a.UserData != nil:
@@ -110,8 +148,12 @@ func modifyInstanceAttribute(c *call, in *modifyInstanceInput) ([]string, error)
 	case a.DisableAPIStop != nil:
 		return nil, protect(c, ins, instances.NoStop, a.DisableAPIStop.Value)
 	case a.SourceDestCheck != nil || a.GroupID != nil:
-		return nil, changeFirstInterface(c, ins,
-			portChange{SourceDestCheck: a.SourceDestCheck, SecurityGroupID: a.GroupID})
+		p, err := namedInterface(c, "", in.InstanceID)
+		if err != nil {
+			return nil, err
+		}
+		change := portChange{SourceDestCheck: a.SourceDestCheck, SecurityGroupID: a.GroupID}
+		return nil, change.apply(c, p)
 	}
 	return nil, a.changeMappings(c, ins)
 }
@@ -124,7 +166,7 @@ func protect(c *call, ins *instances.Instance, rule instances.Lifecycle, on bool
 }
 
 func (a *instanceAttributes) changeMappings(c *call, ins *instances.Instance) error {
-	attached := instanceDisks(c, ins.ID)
+	attached, named := instanceDisks(c, ins.ID), map[int]bool{}
 	for _, m := range a.BlockDeviceMapping {
 		i := slices.IndexFunc(attached, func(a *volumes.Attachment) bool {
 			return sameDevice(ec2s.DeviceName(c.state(), a), m.DeviceName) &&
@@ -133,6 +175,10 @@ func (a *instanceAttributes) changeMappings(c *call, ins *instances.Instance) er
 		if i < 0 {
 			return refuse("InvalidInstanceAttributeValue", "No such volume is currently mapped at %s", m.DeviceName)
 		}
+		if named[i] {
+			return combination("The device %s is named twice.", m.DeviceName)
+		}
+		named[i] = true
 		id := string(attached[i].VolumeID)
 		if err := c.Compute.UpdateAttachment(c.ctx, c.caller, ins.ID, id, compute.AttachmentChange{VolumeID: id,
 			DeleteOnTermination: m.Ebs.DeleteOnTermination}); err != nil {

@@ -232,11 +232,3 @@ func viewInstanceNetwork(c *call, ins *instances.Instance) instanceNetwork {
 	}
 	return v
 }
-
-func changeFirstInterface(c *call, ins *instances.Instance, change portChange) error {
-	ports := interfacesOf(c, ins.ID)
-	if len(ports) == 0 {
-		return refuse("IncorrectInstanceState", "The instance '%s' has no network interface.", vms.id(ins))
-	}
-	return change.apply(c, ports[0])
-}

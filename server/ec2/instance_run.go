@@ -95,7 +95,10 @@ func (l *launch) resolve(c *call) (err error) {
 	s := &l.spec
 	s.Name = cmp.Or(resourceName(l.TagSpecification.name("instance")), "ec2-"+nomadlike.NewHexID()[:8])
 	s.ImageID, s.FlavorID, s.KeyName, s.Multiattach = string(l.image.ID), string(flavor.ID), l.KeyName, true
-	s.Zone = cmp.Or(l.Placement.AvailabilityZone, l.Placement.AvailabilityZoneID)
+	s.Zone, err = namedZone(l.Placement.AvailabilityZone, l.Placement.AvailabilityZoneID)
+	if err != nil {
+		return err
+	}
 	if err := checkZone(c, s.Zone); s.Zone != "" && err != nil { // Compute would also take the name of a host
 		return err
 	}
@@ -114,7 +117,7 @@ func (l *launch) resolve(c *call) (err error) {
 	if s.UserData, err = decodeUserData(l.UserData); err != nil {
 		return err
 	}
-	s.MetadataOptions = &instances.MetadataOptions{HopLimit: 1}
+	s.MetadataOptions = &instances.MetadataOptions{HopLimit: 1, NoIPv6: true}
 	return cmp.Or(l.MetadataOptions.apply(s.MetadataOptions), l.resolveVolumes(c, flavor))
 }
 

@@ -360,7 +360,7 @@ func TestOtherProjectsGetNoMachines(t *testing.T) {
 			"GetConsoleOutput InstanceId $", "GetPasswordData InstanceId $", "DescribeInstanceStatus InstanceId.1 $",
 			"DescribeInstanceAttribute InstanceId $ Attribute userData", "CreateImage InstanceId $ Name copy",
 			"ModifyInstanceAttribute InstanceId $ DisableApiStop.Value true",
-			"ModifyInstanceMetadataOptions InstanceId $",
+			"ModifyInstanceMetadataOptions InstanceId $ HttpTokens required",
 			"DescribeInstanceCreditSpecifications InstanceId.1 $", "CreateTags ResourceId.1 $ Tag.1.Key k"},
 		"InvalidVolume.NotFound": {"DescribeVolumes VolumeId.1 $", "DeleteVolume VolumeId $", "DetachVolume VolumeId $",
 			"AttachVolume VolumeId $ Device sdf InstanceId " + id, "CreateSnapshot VolumeId $",

@@ -168,6 +168,9 @@ func deleteKey(c *call, in *struct{ KeyName, KeyPairID string }) (done, error) {
 		if err != nil {
 			return done{}, err
 		}
+		if in.KeyName != "" && in.KeyName != k.Name {
+			return done{}, combination("The key pair '%s' has another name than '%s'.", in.KeyPairID, in.KeyName)
+		}
 		in.KeyName = k.Name
 	}
 	if in.KeyName == "" {

@@ -11,7 +11,7 @@ import (
 type metadataOptionsInput struct {
 	HTTPTokens, HTTPEndpoint, InstanceMetadataTags string
 	HTTPPutResponseHopLimit                        *int
-	HttpProtocolIpv6                               string `only:"disabled"`
+	HttpProtocolIpv6                               string
 }
 
 // apply changes the options that the request has.
@@ -33,6 +33,7 @@ func (in *metadataOptionsInput) apply(o *instances.MetadataOptions) error {
 	}
 	return cmp.Or(set(&o.TokensRequired, "HttpTokens", in.HTTPTokens, "optional", "required"),
 		set(&o.Disabled, "HttpEndpoint", in.HTTPEndpoint, "enabled", "disabled"),
+		set(&o.NoIPv6, "HttpProtocolIpv6", in.HttpProtocolIpv6, "enabled", "disabled"),
 		set(&o.Tags, "InstanceMetadataTags", in.InstanceMetadataTags, "disabled", "enabled"))
 }
 
@@ -48,7 +49,7 @@ type metadataOptionsView struct {
 func viewMetadataOptions(o instances.MetadataOptions) metadataOptionsView {
 	enabled := map[bool]string{true: "enabled", false: "disabled"}
 	return metadataOptionsView{State: "applied", HopLimit: cmp.Or(o.HopLimit, 64), Endpoint: enabled[!o.Disabled],
-		Tokens: map[bool]string{true: "required", false: "optional"}[o.TokensRequired], IPv6: "disabled",
+		Tokens: map[bool]string{true: "required", false: "optional"}[o.TokensRequired], IPv6: enabled[!o.NoIPv6],
 		Tags: enabled[o.Tags]}
 }
 
@@ -76,8 +77,8 @@ func modifyMetadataOptions(c *call, in *modifyMetadataInput) (out metadataOption
 }
 
 func init() {
-	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions).
+	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions).needsChange().
 		on(structs.KindConflict, "IncorrectInstanceState").
-		differs("Whatever `HttpProtocolIpv6` says, the service also answers at `fe80::a9fe:a9fe`, " +
-			"with the same options.")
+		differs("The IPv6 address of the service is `fe80::a9fe:a9fe`. Instances from the Compute API begin with " +
+			"`HttpProtocolIpv6` enabled.")
 }

@@ -29,3 +29,12 @@ func TestConcurrentChangesOfMetadataOptionsAddUp(t *testing.T) {
 	o := c.stored(id).GuestOptions()
 	require.True(t, o.Tags && o.TokensRequired, "%+v", o)
 }
+
+func TestMetadataOverIPv6(t *testing.T) {
+	c := newMachines(t)
+	id := c.running()
+	require.True(t, c.stored(id).GuestOptions().NoIPv6)
+	answer := c.ok(c.member, "ModifyInstanceMetadataOptions", "InstanceId", id, "HttpProtocolIpv6", "enabled")
+	require.Equal(t, "enabled", answer.first("httpProtocolIpv6"))
+	require.False(t, c.stored(id).GuestOptions().NoIPv6)
+}

@@ -83,6 +83,14 @@ func describeZones(c *call, in *struct {
 	return out, err
 }
 
+// namedZone returns the zone that a request gives by its name or by its id, which is the same text.
+func namedZone(name, id string) (string, error) {
+	if name != "" && id != "" && name != id {
+		return "", combination("AvailabilityZone and AvailabilityZoneId name different zones.")
+	}
+	return cmp.Or(name, id), nil
+}
+
 func init() {
 	rule := httpapi.Authenticated("os_compute_api:os-availability-zone:list")
 	read("DescribeRegions", rule, describeRegions)

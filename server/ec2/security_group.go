@@ -55,7 +55,11 @@ func (in groupName) find(c *call) (*networks.SecurityGroup, error) {
 func (in groupName) findIn(c *call, vpc structs.RouterID) (*networks.SecurityGroup, error) {
 	switch {
 	case in.GroupID != "":
-		return groups.find(c, in.GroupID)
+		g, err := groups.find(c, in.GroupID)
+		if err == nil && in.GroupName != "" && !strings.EqualFold(in.GroupName, ec2s.GroupName(c.state(), g)) {
+			return nil, combination("The security group '%s' has another name than '%s'.", in.GroupID, in.GroupName)
+		}
+		return g, err
 	case in.GroupName == "":
 		return nil, missing("GroupId or GroupName")
 	case in.GroupName == networks.DefaultGroupName && c.batch != nil:

@@ -358,7 +358,12 @@ func modifyRules(c *call, in *struct {
 	if err != nil {
 		return done{}, err
 	}
+	named := map[string]bool{}
 	for _, change := range in.SecurityGroupRule {
+		if named[change.SecurityGroupRuleID] {
+			return done{}, combination("The rule %s is named twice.", change.SecurityGroupRuleID)
+		}
+		named[change.SecurityGroupRuleID] = true
 		old, err := ruleIn(c, group, change.SecurityGroupRuleID)
 		if err != nil {
 			return done{}, err

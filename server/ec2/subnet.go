@@ -140,7 +140,11 @@ func createSubnet(c *call, in *createSubnetInput) ([]string, error) {
 	if err != nil || cidr.Bits() < 16 || cidr.Bits() > 28 {
 		return nil, cmp.Or(err, refuse("InvalidSubnet.Range", "The CIDR '%s' is invalid (want /16 to /28).", cidr))
 	}
-	zone := cmp.Or(in.AvailabilityZone, in.AvailabilityZoneID, append(zoneNames(c), "")[0])
+	zone, err := namedZone(in.AvailabilityZone, in.AvailabilityZoneID)
+	if err != nil {
+		return nil, err
+	}
+	zone = cmp.Or(zone, append(zoneNames(c), "")[0])
 	if err := checkZone(c, zone); err != nil && zone != "" {
 		return nil, err
 	}
@@ -254,7 +258,7 @@ func init() {
 	write("DeleteSubnet", network.Rule("delete_subnet"), deleteSubnet)
 	read("DescribeSubnets", network.Rule("get_subnet"), describeSubnets).differs("Lists the IPv4 subnets of the " +
 		"project's routers. One that the Network API has made is shown in the first zone, and serves all.")
-	write("ModifySubnetAttribute", network.Rule("update_subnet"), modifySubnetAttribute)
+	write("ModifySubnetAttribute", network.Rule("update_subnet"), modifySubnetAttribute).needsChange()
 	write("AssociateSubnetCidrBlock", network.Rule("add_router_interface"), associateSubnetBlock).
 		on(structs.KindQuota, "SubnetLimitExceeded")
 	write("DisassociateSubnetCidrBlock", network.Rule("delete_subnet"), disassociateSubnetBlock)

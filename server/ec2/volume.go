@@ -142,8 +142,11 @@ type createVolumeInput struct {
 }
 
 func createVolume(c *call, in *createVolumeInput) (_ []string, err error) {
-	spec := volume.Spec{Name: new(resourceName(in.TagSpecification.name("volume"))), SizeGiB: in.Size,
-		Zone: cmp.Or(in.AvailabilityZone, in.AvailabilityZoneID)}
+	zone, err := namedZone(in.AvailabilityZone, in.AvailabilityZoneID)
+	if err != nil {
+		return nil, err
+	}
+	spec := volume.Spec{Name: new(resourceName(in.TagSpecification.name("volume"))), SizeGiB: in.Size, Zone: zone}
 	var from *volumes.Snapshot
 	switch {
 	case spec.Zone == "":

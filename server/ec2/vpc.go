@@ -326,7 +326,7 @@ func init() {
 	read("DescribeVpcs", get, describeVPCs).differs("Every router is a VPC. The filter `isDefault` makes the default " +
 		"VPC, if the caller may.")
 	read("DescribeVpcAttribute", get, describeVPCAttribute)
-	write("ModifyVpcAttribute", update, modifyVPCAttribute).
+	write("ModifyVpcAttribute", update, modifyVPCAttribute).needsChange().
 		differs("With `EnableDnsHostnames`, the public DNS name of an instance is its address.")
 	write("AssociateVpcCidrBlock", update, associateVPCBlock).differs(local)
 	write("DisassociateVpcCidrBlock", update, disassociateVPCBlock)

@@ -1,7 +1,6 @@
 package ec2
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 
@@ -135,8 +134,11 @@ type defaultSubnetInput struct {
 }
 
 func createDefaultSubnet(c *call, in *defaultSubnetInput) ([]string, error) {
-	v, zone := ec2s.GetVPC(c.state(), ec2s.DefaultVPC(c.state(), c.project)),
-		cmp.Or(in.AvailabilityZone, in.AvailabilityZoneID)
+	zone, err := namedZone(in.AvailabilityZone, in.AvailabilityZoneID)
+	if err != nil {
+		return nil, err
+	}
+	v := ec2s.GetVPC(c.state(), ec2s.DefaultVPC(c.state(), c.project))
 	switch {
 	case zone == "":
 		return nil, missing("AvailabilityZone")

@@ -2,6 +2,7 @@ package guesthttp
 
 import (
 	"net/http"
+	"net/netip"
 	"path"
 	"strconv"
 	"time"
@@ -24,6 +25,8 @@ func (t *Tree) admit(w http.ResponseWriter, r *http.Request, g *guestdata.Guest)
 	switch {
 	case g.Options.Disabled:
 		return false, structs.Errorf(structs.KindForbidden, "the metadata service is disabled for this instance")
+	case g.Options.NoIPv6 && t.LimitHops != nil && overIPv6(r): // a proxy hides the guest's protocol
+		return false, structs.Errorf(structs.KindForbidden, "the metadata service is disabled for IPv6")
 	case t.LimitHops != nil && path.Clean(r.URL.Path) == tokenPath:
 		return true, t.issue(w, r, g)
 	case t.LimitHops != nil && sent && !g.Accepts(token[0], time.Now()), !sent && g.Options.TokensRequired,
@@ -55,4 +58,9 @@ func (t *Tree) issue(w http.ResponseWriter, r *http.Request, g *guestdata.Guest)
 	w.Header().Set(ttlHeader, strconv.Itoa(ttl))
 	return send(w, &guestdata.Page{ContentType: "text/plain",
 		Body: []byte(g.Token(time.Now().Add(time.Duration(ttl) * time.Second)))})
+}
+
+func overIPv6(r *http.Request) bool {
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	return err == nil && peer.Addr().Unmap().Is6()
 }

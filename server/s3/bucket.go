@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -46,7 +47,8 @@ func (s *Service) Peek(ctx context.Context, name string) (*objects.Bucket, error
 	return objects.GetBucket(r, name), nil
 }
 
-// CreateBucket makes a bucket in the caller's project. It changes nothing if the project has one of that name.
+// CreateBucket makes a bucket in the caller's project. It changes nothing if the project has one of that name,
+// and is KindConflict if that one lacks the grants or tags of the request, or has further grants.
 func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string, p objects.Properties) error {
 	if err := c.Authorize(RuleManage, c.Own()); err != nil {
 		return err
@@ -61,7 +63,22 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 		return err
 	}
 	_, err = objects.BucketCreate.Propose(ctx, s.core, &objects.BucketCreateRequest{Bucket: b, Limits: s.Limits})
-	return err
+	if err != nil {
+		return err
+	}
+	stored, err := s.Peek(ctx, name) // after the proposal, because another request may have come first
+	if err != nil || stored == nil || stored.ID == b.ID {
+		return err
+	}
+	if !hasAll(stored.Grants, b.Grants) || !hasAll(b.Grants, stored.Grants) || !hasAll(stored.Tags, b.Tags) {
+		return objects.Refuse(structs.KindConflict, "BucketAlreadyOwnedByYou",
+			"The project has this bucket already, with another ACL or other tags. They were not changed.")
+	}
+	return nil
+}
+
+func hasAll[T comparable](list, wanted []T) bool {
+	return !slices.ContainsFunc(wanted, func(v T) bool { return !slices.Contains(list, v) })
 }
 
 // BucketChange has what to change in a bucket. Nil fields stay as they are.

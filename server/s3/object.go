@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -66,7 +67,7 @@ func (s *Service) Get(ctx context.Context, c policy.Caller, p Path, choose Selec
 		if err != nil {
 			return nil, err
 		}
-		return s.store.Open(ctx, o.Pieces, part.Offset, part.Length)
+		return s.startDownload(ctx, o, part)
 	})
 	if err != nil {
 		return Object{}, nil, err
@@ -141,6 +142,20 @@ type Copying struct {
 	Algorithm             string             // of a new checksum; "" keeps the source's
 }
 
+// checkInPlace refuses a copy of an object onto itself that asks for nothing, or whose metadata would be ignored.
+func (how Copying) checkInPlace(t Target) error {
+	if how.Source != t.Path || !how.KeepHeaders {
+		return nil
+	}
+	hasMetadata := slices.ContainsFunc(t.Headers, func(h objects.Pair) bool {
+		return strings.HasPrefix(h.Key, MetaPrefix)
+	})
+	if hasMetadata || (how.KeepTags && how.Algorithm == "") {
+		return invalid("InvalidRequest", "A copy of an object onto itself needs the metadata directive REPLACE.")
+	}
+	return nil
+}
+
 // Copy makes an object that refers to the data of another one.
 func (s *Service) Copy(ctx context.Context, c policy.Caller, t Target, how Copying) (Object, error) {
 	return fsm.Retry(ctx, s.core, func(r state.Reader) (Object, error) {
@@ -160,6 +175,9 @@ func (s *Service) Copy(ctx context.Context, c policy.Caller, t Target, how Copyi
 		}
 		if from.Size > MaxSize {
 			return Object{}, invalid("InvalidRequest", "One request can copy %d GiB. Copy more in parts.", MaxSize>>30)
+		}
+		if err := how.checkInPlace(t); err != nil {
+			return Object{}, err
 		}
 		o := *from.Object
 		o.Meta, o.Key, o.Modified, o.Properties = structs.Meta{}, t.Key, s.now(), properties

@@ -31,6 +31,7 @@ type Service struct {
 
 	mu        sync.Mutex
 	receiving map[structs.ProjectID]int64 // announced bytes of the running uploads to a project's buckets
+	downloads map[structs.ProjectID]*downloads
 }
 
 // New returns a service whose data is in store.
@@ -38,7 +39,8 @@ func New(core objectstore.Cluster, store *objectstore.Store, o Options) *Service
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	return &Service{core: core, store: store, Options: o, receiving: map[structs.ProjectID]int64{}}
+	return &Service{core: core, store: store, Options: o, receiving: map[structs.ProjectID]int64{},
+		downloads: map[structs.ProjectID]*downloads{}}
 }
 
 func (s *Service) now() structs.Time { return structs.TimeOf(s.Now()) }

@@ -28,7 +28,7 @@ func (c *cloud) sample(u awstest.User, request, upload, etag string) *http.Reque
 		"/TAGS", controlPath+"tags/arn%3Aaws%3As3%3A%3A%3Abox").Replace(line)
 	headers := []string{"X-Amz-Object-Attributes", "ETag", "X-Amz-Acl", "private", controlHeader, "1"}
 	if isCopy {
-		headers = append(headers, copySource, "box/k")
+		headers = append(headers, copySource, "box/k", "X-Amz-Metadata-Directive", "REPLACE")
 	}
 	return c.request(u, line, map[string]string{
 		"PutBucketTagging": "<T><TagSet>" + tag + "</TagSet></T>",

@@ -13,7 +13,7 @@ func init() {
 	define("ListBuckets", "GET /", s3.RuleRead, listBuckets).
 		differs("Lists the project's buckets, and for administrators also those of deleted projects.")
 	define("CreateBucket", "PUT /BUCKET", s3.RuleManage, createBucket).
-		differs("Accepts any region. Repeating it succeeds and changes nothing.")
+		differs("Accepts any region. Repeating it changes nothing, and is 409 with another ACL or other tags.")
 	define("DeleteBucket", "DELETE /BUCKET", s3.RuleManage, func(c *call) (any, error) {
 		return http.StatusNoContent, c.s3.DeleteBucket(c.Context(), c.Caller, c.Bucket)
 	})

@@ -460,3 +460,36 @@ func TestListsChangeNoKey(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestIsNotDoneInPart(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /open", "", "X-Amz-Acl", "public-read")
+	c.ok(c.owner, "PUT /open", "", "X-Amz-Acl", "public-read")
+	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /open", "", "X-Amz-Acl", "private")
+	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /box", "", "X-Amz-Acl", "public-read")
+
+	c.ok(c.owner, "PUT /box/k", "data")
+	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "/box/k")
+	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "/box/k", "X-Amz-Meta-A", "b",
+		"X-Amz-Tagging-Directive", "REPLACE")
+	c.ok(c.owner, "PUT /box/k", "", copySource, "/box/k", "X-Amz-Meta-A", "b", "X-Amz-Metadata-Directive", "REPLACE")
+}
+
+func TestDownloadsOfDeletedObjectsAreBoundedByTheQuota(t *testing.T) {
+	const size = 4 << 20
+	c := newCloud(t, func(l *objects.Limits) { l.Bytes = size })
+	var readers []io.Reader
+	for i := range 3 {
+		c.ok(c.owner, "PUT /box/k", strings.Repeat(strconv.Itoa(i), size))
+		data, _, err := c.service.Open(t.Context(), c.owner.Caller, "box", "k")
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = data.Close() })
+		readers = append(readers, data)
+	}
+	completes := func(r io.Reader) bool {
+		_, err := io.Copy(io.Discard, r)
+		return err == nil
+	}
+	require.NotEqual(t, completes(readers[0]), completes(readers[1]), "the quota has room for one of them")
+	require.True(t, completes(readers[2]))
+}

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -38,7 +39,7 @@ func (h *Handler) createLink(w http.ResponseWriter, r *http.Request) error {
 	if _, err := h.verify(text); err != nil {
 		return err
 	}
-	code, err := h.o.Codes.IssueCode(text, linkTTL)
+	code, err := h.o.Codes.IssueCode(h.codePrefix()+text, linkTTL)
 	if err == nil {
 		writeJSON(w, http.StatusCreated, object{"path": linkPath + code})
 	}
@@ -58,9 +59,13 @@ func (h *Handler) redeem(r *http.Request, code string) (string, error) {
 	if in, ok := h.localCodes.LoadAndDelete(code); ok {
 		return h.checkPassword(r, in.(credentials))
 	}
-	text, err := h.o.Codes.RedeemCode(r.Context(), code)
-	if structs.IsKind(err, structs.KindUnauthorized) {
-		err = refuse(http.StatusUnauthorized, "This link was used or has expired. `kilonova ui` prints a new one.")
+	secret, err := h.o.Codes.RedeemCode(r.Context(), code)
+	text, own := strings.CutPrefix(secret, h.codePrefix())
+	if structs.IsKind(err, structs.KindUnauthorized) || (err == nil && !own) {
+		return "", refuse(http.StatusUnauthorized, "This link was used or has expired. `kilonova ui` prints a new one.")
 	}
 	return text, err
 }
+
+// codePrefix binds a code to this region. Other regions have the same keys, but learn of its use too late.
+func (h *Handler) codePrefix() string { return h.o.Region + "\n" }

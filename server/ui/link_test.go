@@ -41,6 +41,15 @@ func TestLinkWorksOnceAtAnyServer(t *testing.T) {
 	})
 }
 
+func TestLinkWorksOnlyInItsRegion(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	link, o := w.link("", "X-Auth-Token", w.DemoToken()), w.handler.o
+	o.Region = "RegionTwo"
+	w.handler = New(o, nil)
+	w.refused(401, loginWith(link))
+}
+
 func TestLinkExpires(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -31,6 +31,7 @@ func init() {
 type instanceSSH struct {
 	user, network string
 	attempts      int
+	seconds       int
 }
 
 func (c *instanceSSH) flags(set *flag.FlagSet) {
@@ -38,6 +39,7 @@ func (c *instanceSSH) flags(set *flag.FlagSet) {
 		"else ssh's default")
 	set.StringVar(&c.network, "network", "", "Use an address on the `NETWORK` with this name")
 	set.IntVar(&c.attempts, "attempts", 120, "`NUMBER` of attempts to connect, a second apart")
+	set.IntVar(&c.seconds, "connect-timeout", 10, "`SECONDS` after which an attempt without an answer fails")
 }
 
 func (c *instanceSSH) run(ctx context.Context, q *request) error {
@@ -57,7 +59,8 @@ func (c *instanceSSH) run(ctx context.Context, q *request) error {
 			address,
 			instance.text("id"))
 	}
-	args := []string{"-o", fmt.Sprint("ConnectionAttempts=", max(c.attempts, 1))}
+	args := []string{"-o", fmt.Sprint("ConnectionAttempts=", max(c.attempts, 1)),
+		"-o", fmt.Sprint("ConnectTimeout=", max(c.seconds, 1))}
 	if user := cmp.Or(c.user, q.adminUser(ctx, imageOf(instance))); user != "" {
 		args = append(args, "-l", user)
 	}

@@ -23,7 +23,7 @@ func TestSSH(t *testing.T) {
 	do(t, "instance run -flavor 1 -image linux a")
 	r := run(t, "instance", "ssh", "a", "--", "-v", "uptime", "-h")
 	require.Equal(t, 7, r.code, r.err)
-	require.Regexp(t, `^-o ConnectionAttempts=120 -l debian 10\.1\.0\.\d+ -v uptime -h\n$`, r.out)
+	require.Regexp(t, `^-o ConnectionAttempts=120 -o ConnectTimeout=10 -l debian 10\.1\.0\.\d+ -v uptime -h\n$`, r.out)
 	address := do(t, "floating-ip create -instance a -t {{.address}}")
 	require.Contains(t, run(t, "instance", "ssh", "-user", "root", "a").out, "-l root "+address+"\n")
 	do(t, "instance stop a")

@@ -198,6 +198,16 @@ func TestLiveMigration(t *testing.T) {
 	require.Equal(t, driver.PowerPaused, p.source.guest(p.id).Power, "a paused guest must remain paused")
 }
 
+func TestLiveMigrationOfACrashedGuestEnds(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	p.dest.script(t, `,"latency":{"prepare_migration":"3s"}`)
+	op := p.operate(p.id, instances.OpLiveMigrate)
+	p.until("checked", func(r state.Reader) bool { return instances.GetOperation(r, op).Step == instances.StepPrepare })
+	p.source.control(t, fake.Control{Action: fake.GuestCrash, Instance: string(p.id)})
+	require.Equal(t, instances.OpFailed, p.finish(op).Status)
+}
+
 func (p *pair) signal(s instances.MigrationSignal) {
 	p.t.Helper()
 	p.until("running", func(state.Reader) bool {

@@ -355,8 +355,8 @@ func stepMigrate(ctx context.Context, j *job) (instances.PowerState, error) {
 			return j.power(ctx), err
 		}
 		if st, ierr := j.r.cfg.Driver.Inspect(ctx, string(j.work.Instance.ID)); ierr == nil &&
-			instances.PowerState(st.Power) == instances.PowerShutdown {
-			return instances.PowerShutdown, err
+			(st.Power == driver.PowerShutdown || st.Power == driver.PowerCrashed) {
+			return instances.PowerState(st.Power), err
 		}
 		j.sendSignal(ctx, signal)
 		if signal == instances.SignalAbort { // stepHalt waits for the abort and reports its result

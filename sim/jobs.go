@@ -59,7 +59,8 @@ type services struct {
 }
 
 func (w *world) newServices(core nomadlike.Core) *services {
-	s := &services{network: networkservice.New(core, networkservice.Options{}), images: image.New(core, image.Options{})}
+	s := &services{network: networkservice.New(core, networkservice.Options{}),
+		images: image.New(core, image.Options{})}
 	pictures := compute.ClusterImages(s.images)
 	s.volumes = volume.New(core, volume.Options{Images: pictures})
 	s.compute = compute.New(core, compute.Options{Images: pictures},
@@ -92,7 +93,9 @@ func (a *agent) duties() []cluster.Duty {
 	return []cluster.Duty{
 		duty("jobs", func(ctx context.Context, l cluster.Lead) { a.jobs.Keep(ctx, l, a.logger) }),
 		duty("drains", func(ctx context.Context, l cluster.Lead) { a.admin.maintenance.KeepDrains(ctx, l, a.logger) }),
-		duty("balance", func(ctx context.Context, l cluster.Lead) { a.admin.maintenance.KeepBalance(ctx, l, a.logger) }),
+		duty("rebalancer", func(ctx context.Context, l cluster.Lead) {
+			a.admin.maintenance.KeepBalance(ctx, l, a.logger)
+		}),
 	}
 }
 
@@ -130,7 +133,8 @@ func (w *world) createJobs() {
 	w.await(recovers, func() error { return w.operator().setQuotaOf(w.servers[0], jobProject) })
 	w.createNetwork(jobProject, jobNetwork, jobSubnet, jobPool)
 	w.createNetwork(jobProject, publicNetwork, "public", publicPool)
-	router := networks.Router{Resource: networks.Resource{ProjectID: jobProject}, ID: "router", ExternalID: publicNetwork}
+	router := networks.Router{Resource: networks.Resource{ProjectID: jobProject}, ID: "router",
+		ExternalID: publicNetwork}
 	create(w, "router", networks.RouterCreate,
 		&networks.RouterCreateRequest{Routers: []networks.RouterSpec{{Router: router}}},
 		func(r state.Reader) bool { return networks.GetRouter(r, router.ID) != nil })

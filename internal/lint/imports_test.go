@@ -16,7 +16,7 @@ var mayImport = map[string][]string{
 	".": {"command"},
 	"command": {"command", "server", "client", "nomadlike", "drivers", "plugins", "api", "version", "packaging",
 		"internal"},
-	"server":    {"server", "nomadlike", "api", "version"},
+	"server":    {"server", "nomadlike", "api", "version", "internal"},
 	"client":    {"client", "nomadlike", "plugins", "version", "packaging", "internal"},
 	"nomadlike": {"nomadlike", "version", "internal"},
 	"drivers":   {"drivers", "plugins", "version", "packaging", "internal"},

@@ -1,8 +1,6 @@
 package job
 
 import (
-	"cmp"
-
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -50,12 +48,18 @@ func (v *view) hasFailedDisks(slot *jobs.Slot) bool {
 	if slot.Prior != nil {
 		has = slot.Prior.Version
 	}
-	if has < first {
+	if has < first || v.version.Group(slot.Group) == nil {
 		return false
 	}
-	if instances.GetInstance(v.rd, slot.InstanceID).CreateIndex > jobs.GetVersion(v.rd, slot.Key, first).CreateIndex {
+	began := jobs.GetVersion(v.rd, slot.Key, first).CreateIndex
+	if instances.GetInstance(v.rd, slot.InstanceID).CreateIndex > began {
 		return true
 	}
-	was := cmp.Or(jobs.GetVersion(v.rd, slot.Key, first-1), v.version).Group(slot.Group)
-	return was != nil && contentOf(was, slot) != contentOf(jobs.GetVersion(v.rd, slot.Key, has).Group(slot.Group), slot)
+	rebuild := situation{view: v, Slot: slot}.newest(instances.OpRebuild)
+	if rebuild == nil || rebuild.CreateIndex < began {
+		return false
+	}
+	// If the versions do not differ, the rebuild was a user's.
+	return contentOf(v.version.Group(slot.Group), slot) !=
+		contentOf(jobs.GetVersion(v.rd, slot.Key, has).Group(slot.Group), slot)
 }

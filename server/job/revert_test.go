@@ -164,6 +164,21 @@ func TestRevertKeepsAGroupFromBeforeTheFailedDeployment(t *testing.T) {
 	})
 }
 
+func TestRevertKeepsADiskFromBeforeTheFailedDeployment(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec, db, web := withDatabase(1)
+		c.settle(spec)
+		db.Image = "next"
+		web.Metadata, web.Update.AutoRevert = bad, new(false)
+		c.settle(spec)
+		history := c.history(0)
+		web.Update.AutoRevert = nil
+		c.settle(spec)
+		require.Equal(t, []uint64{4, 4}, c.versions())
+		require.Equal(t, history, c.history(0))
+	})
+}
+
 func TestOnlyAPromotionEndsTheWaitOfACanary(t *testing.T) {
 	scale := func(n int) func(*cloud) {
 		return func(c *cloud) { require.NoError(c.t, c.Scale(c.ctx, alice, "shop", "", n)) }

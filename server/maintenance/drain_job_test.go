@@ -149,7 +149,7 @@ func TestDrainWaitsForTheEndOfABatch(t *testing.T) {
 	inCloud(t, threeHosts, func(t *testing.T, c *cloud) {
 		c.runJob("batch", api.GroupSpec{Count: new(2)})
 		c.forbidLiveMoves()
-		ends, lasts := c.on("h1")[0].ID, c.on("h1")[1].ID
+		ends := c.on("h1")[0].ID
 		c.lead(c.KeepDrains)
 		c.drain(DrainSpec{Deadline: time.Hour})
 		c.pass(30 * time.Minute)
@@ -161,9 +161,8 @@ func TestDrainWaitsForTheEndOfABatch(t *testing.T) {
 		require.Empty(t, c.migrations(), "the job deletes the guest that has ended")
 		c.pass(2 * time.Minute)
 		c.requireDrain(moves.DrainComplete)
-		left := slices.DeleteFunc(c.slots(), (*jobs.Slot).Ended)
-		require.Len(t, left, 1)
-		require.Equal(t, lasts, left[0].InstanceID)
+		require.ElementsMatch(t, []string{"", "its instance was stopped"},
+			[]string{c.slots()[0].Failure, c.slots()[1].Failure}, "the other guest does not begin again")
 	})
 }
 

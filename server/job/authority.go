@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -32,6 +31,8 @@ func ownerOf(caller policy.Caller) (jobs.Owner, error) {
 	switch {
 	case caller.ProjectID == "":
 		return jobs.Owner{}, structs.Errorf(structs.KindForbidden, "a job belongs to a project (want a token for one)")
+	case caller.Claims != nil && caller.Claims.Confined:
+		return jobs.Owner{}, structs.Errorf(structs.KindForbidden, "the token of a job cannot own a job")
 	case caller.Claims != nil && caller.Claims.AccessRules != nil:
 		return jobs.Owner{}, structs.Errorf(structs.KindForbidden,
 			"a job would do more than the access rules of this token allow (want a token without them)")
@@ -47,11 +48,23 @@ func (s *Service) delegate(ctx context.Context, caller policy.Caller, j *jobs.Jo
 	return err
 }
 
+// takeOver makes the caller the owner of a job. An administrator from another project leaves the owner as it is,
+// because a job acts with a role in its own project.
+func (s *Service) takeOver(ctx context.Context, caller policy.Caller, j *jobs.Job) error {
+	owner, err := ownerOf(caller)
+	if err != nil {
+		return err
+	}
+	if caller.Claims != nil && caller.Claims.ProjectID != j.ProjectID {
+		return nil
+	}
+	j.Owner = owner
+	return s.delegate(ctx, caller, j)
+}
+
 // unprivileged returns the caller without the roles that reach beyond a project.
 func unprivileged(caller policy.Caller) policy.Caller {
-	caller.Roles = slices.DeleteFunc(slices.Clone(caller.Roles), func(role string) bool {
-		return strings.EqualFold(role, "admin") || strings.EqualFold(role, "service")
-	})
+	caller.Roles = slices.DeleteFunc(slices.Clone(caller.Roles), policy.ReachesBeyondProject)
 	return caller
 }
 
@@ -88,6 +101,8 @@ func (s *Service) tokenOf(ctx context.Context, j *jobs.Job) (string, *policy.Tok
 	if err != nil || s.Issuer == nil {
 		return "", token, err
 	}
-	text, err := s.Issuer.Renew(token, tokenLife)
+	confined := *token
+	confined.Confined = true
+	text, err := s.Issuer.Renew(&confined, tokenLife)
 	return text, token, err
 }

@@ -196,27 +196,23 @@ func (s *Service) Order(ctx context.Context, caller policy.Caller, name string, 
 	})
 }
 
-// Stop deletes the instances of a job, and what the options name. It makes the caller the job's owner, and
+// Stop deletes the instances of a job, and what the options name. The caller takes the job over. It
 // returns when the leader can begin.
 func (s *Service) Stop(ctx context.Context, caller policy.Caller, name string, o api.StopOptions) error {
 	return s.change(ctx, caller, RuleStop, func(rd state.Reader) error {
 		if o.Volumes && !o.Purge {
 			return structs.Errorf(structs.KindInvalid, "only a purge deletes volumes")
 		}
-		owner, err := ownerOf(caller)
-		if err != nil {
-			return err
-		}
 		old, err := Find(rd, caller, name)
 		if err != nil {
 			return err
 		}
 		j := *old
-		j.Owner, j.Goal, j.PurgeVolumes = owner, jobs.Stopped, o.Volumes
+		j.Goal, j.PurgeVolumes = jobs.Stopped, o.Volumes
 		if o.Purge || old.Goal == jobs.Purged {
 			j.Goal = jobs.Purged
 		}
-		if err := s.delegate(ctx, caller, &j); err != nil {
+		if err := s.takeOver(ctx, caller, &j); err != nil {
 			return err
 		}
 		return s.put(ctx, old, &jobs.PutRequest{Job: j})

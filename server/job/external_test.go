@@ -1,6 +1,7 @@
 package job
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -23,6 +24,9 @@ import (
 
 // Renew returns the token that cindertest takes for the project.
 func (c *cloud) Renew(t *policy.Token, _ time.Duration) (string, error) {
+	if !t.Confined {
+		return "", errors.New("an external service would get all roles of the user")
+	}
 	return string(t.ProjectID), nil
 }
 

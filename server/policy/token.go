@@ -2,6 +2,7 @@ package policy
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -29,6 +30,9 @@ type Token struct {
 	TrustID             string // "" unless the token comes from a trust
 	ApplicationCredID   string // "" unless the token comes from an application credential
 	ApplicationCredFree bool   // the application credential is unrestricted
+	// Confined marks the token that a job sends to external services. It has no role that ReachesBeyondProject,
+	// and gives no other token or credential.
+	Confined bool
 	// AccessRules are the only requests that the token may be used for; nil allows all.
 	AccessRules []AccessRule
 }
@@ -55,4 +59,9 @@ func (t *Token) Caller(rules *Set) Caller {
 	return Caller{Authenticated: true, Claims: t, UserID: t.UserID, UserDomain: t.UserDomain, ProjectID: t.ProjectID,
 		ProjectDomain: t.ProjectDomain, DomainID: t.DomainID, System: t.System, Roles: t.Roles, TrustID: t.TrustID,
 		ApplicationCredID: t.ApplicationCredID, Rules: rules}
+}
+
+// ReachesBeyondProject reports whether a role on one project gives rights in others.
+func ReachesBeyondProject(role string) bool {
+	return strings.EqualFold(role, "admin") || strings.EqualFold(role, "service")
 }

@@ -116,3 +116,19 @@ func TestRecheckIgnoresOnlyTheExpiry(t *testing.T) {
 	_, err = w.Auth.Recheck(verified)
 	require.Error(t, err)
 }
+
+func TestTokenOfAJobStaysInItsProject(t *testing.T) {
+	t.Parallel()
+	w := newDomainsCloud(t, identity.Options{})
+	admin, err := w.Auth.Verify(w.AdminToken())
+	require.NoError(t, err)
+	confined := *admin
+	confined.Confined = true
+	text, err := w.Auth.Renew(&confined, time.Minute)
+	require.NoError(t, err)
+	verified, err := w.Auth.Verify(text)
+	require.NoError(t, err)
+	require.ElementsMatch(t, []string{"manager", "member", "reader"}, verified.Roles)
+	w.Want(403, "POST", "/auth/tokens", "", `{"auth": {"identity": {"methods": ["token"], "token": {"id": "`+text+`"}}}}`)
+	w.Want(403, "GET", "/users/"+string(admin.UserID)+"/credentials/OS-EC2", text, "")
+}

@@ -67,8 +67,11 @@ func invalidField(path []string, reason string) string {
 
 // rejectSigned refuses tokens that were issued for a signed request, as Keystone does since July
 // 2026. Otherwise a client that can sign requests could create passwords, keys and delegations that
-// outlive the signing key.
+// outlive the signing key. The same holds for a service that has received the token of a job.
 func rejectSigned(t *httpapi.Token) error {
+	if t.Confined {
+		return httpapi.Forbidden("The token of a job cannot be used for the Identity API.")
+	}
 	if slices.Contains(t.Methods, "ec2credential") {
 		return httpapi.Forbidden("EC2 credential tokens cannot be used for authorization.")
 	}

@@ -104,7 +104,8 @@ func (a *Authenticator) Renew(t *policy.Token, life time.Duration) (string, erro
 // lasting returns the claims of a token without its expiry.
 func lasting(st state.Reader, t *policy.Token) claims {
 	c := claims{user: t.UserID, project: t.ProjectID, domain: t.DomainID, system: t.System, trust: t.TrustID,
-		appCred: t.ApplicationCredID, issued: t.IssuedAt, expires: math.MaxInt64, audit: t.AuditID, stamp: t.Stamp}
+		appCred: t.ApplicationCredID, issued: t.IssuedAt, expires: math.MaxInt64, audit: t.AuditID, stamp: t.Stamp,
+		confined: t.Confined}
 	if trust := identities.GetTrust(st, t.TrustID); trust != nil {
 		c.user = trust.TrusteeID
 	}

@@ -22,7 +22,7 @@ func bind(r state.Reader, c claims, now structs.Time) (*policy.Token, error) {
 		return nil, errInvalid
 	}
 	t := &policy.Token{IssuedAt: c.issued, ExpiresAt: c.expires, AuditID: c.audit, ParentAuditID: c.parent,
-		Methods: c.methods, Stamp: c.stamp}
+		Methods: c.methods, Stamp: c.stamp, Confined: c.confined}
 	t.UserID, t.UserName, t.UserDomain = u.ID, u.Name, u.DomainID
 	var p *identities.Project
 	if c.project != "" {
@@ -58,6 +58,9 @@ func bind(r state.Reader, c claims, now structs.Time) (*policy.Token, error) {
 		return nil, errInvalid
 	}
 	for _, x := range roles {
+		if c.confined && policy.ReachesBeyondProject(x.Name) {
+			continue
+		}
 		t.Roles, t.RoleIDs = append(t.Roles, x.Name), append(t.RoleIDs, x.ID)
 	}
 	return t, nil

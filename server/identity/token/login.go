@@ -276,6 +276,8 @@ func (a *attempt) checkToken(text string) error {
 	}
 	scope := &a.req.Scope
 	switch {
+	case v.confined:
+		return identity.Forbidden("Using the token of a job to create another token is not allowed.")
 	case v.trust != "":
 		return identity.Forbidden("Using trust-scoped token to create another token. Create a new trust-scoped " +
 			"token instead")

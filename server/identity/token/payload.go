@@ -32,6 +32,7 @@ type payload struct {
 
 	UserIndex uint64 // if not 0, the token is valid only while this is the user's ModifyIndex
 	Stamp     uint32 // see claims.stampIn
+	Confined  bool   // see policy.Token
 }
 
 // The values of payload.Scope.
@@ -140,12 +141,14 @@ type claims struct {
 	audit, parent string
 	userIndex     uint64
 	stamp         uint32
+	confined      bool
 }
 
 func (c claims) payload() *payload {
 	p := &payload{Version: payloadVersion, User: packID(string(c.user)), Methods: packMethods(c.methods),
 		IssuedAt: int64(c.issued), ExpiresAt: int64(c.expires),
-		Audit: packAudit(c.audit), Parent: packAudit(c.parent), UserIndex: c.userIndex, Stamp: c.stamp}
+		Audit: packAudit(c.audit), Parent: packAudit(c.parent), UserIndex: c.userIndex, Stamp: c.stamp,
+		Confined: c.confined}
 	switch {
 	case c.system:
 		p.Scope = onSystem
@@ -167,7 +170,7 @@ func (p *payload) claims() claims {
 	c := claims{user: structs.UserID(unpackID(p.User)), methods: unpackMethods(p.Methods), trust: unpackID(p.Trust),
 		appCred: unpackID(p.AppCred),
 		issued:  structs.Time(p.IssuedAt), expires: structs.Time(p.ExpiresAt), audit: unpackAudit(p.Audit),
-		parent: unpackAudit(p.Parent), userIndex: p.UserIndex, stamp: p.Stamp}
+		parent: unpackAudit(p.Parent), userIndex: p.UserIndex, stamp: p.Stamp, confined: p.Confined}
 	switch p.Scope {
 	case onProject:
 		c.project = structs.ProjectID(unpackID(p.Project))

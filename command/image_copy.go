@@ -18,8 +18,9 @@ func init() {
 		return &definition{
 			name: "image copy", usage: "[options] IMAGE", synopsis: "Copy an image to another region", agent: true,
 			output: true, min: 1, max: 1, flags: c.flags, run: c.run,
-			prose: "Copies an image to the region of -to, with its id, name and properties. The copy is private to " +
-				"your project; that of an administrator keeps its owner and visibility, and also " +
+			prose: "Copies an image to the region of -to, with its id, name and properties. A public or community " +
+				"image keeps its owner and visibility, and the copy of any other is private to your project. An " +
+				"administrator's copy always keeps them, and also " +
 				"opens a project's private copy of a public image to all. Otherwise nothing changes if the region " +
 				"has the image. An interrupt ends only the waiting.",
 		}

@@ -25,26 +25,26 @@ func (s *Service) CopyFrom(ctx context.Context, caller policy.Caller, region str
 	if err != nil {
 		return err
 	}
-	want := copyFor(caller, source)
 	request, _ := json.Marshal(map[string]any{"method": map[string]any{"name": images.ImportRegion,
-		"glance_region": region, "glance_image_id": want.ID}}) // it has only texts
+		"glance_region": region, "glance_image_id": source.ID}}) // it has only texts
 	for try := 0; try < 4; try++ { // a conflict is a step that a concurrent copy has taken
 		var rd state.Reader
 		if rd, err = s.core.Read(ctx); err != nil {
 			return err
 		}
-		have := images.GetImage(rd, want.ID)
-		if opens(have, want) {
+		have, want := images.GetImage(rd, source.ID), copyFor(rd, caller, source)
+		if caller.IsAdmin() && opens(have, want) {
 			return s.openCopy(ctx, caller, want)
 		}
 		if err := checkCopy(rd, caller, have, source); err != nil || have != nil && have.Status != images.ImageQueued {
 			return err
 		}
+		actor := copier(caller, want)
 		if have == nil {
-			_, err = s.Create(ctx, caller, want.ID, attributesOf(want))
+			_, err = s.Create(ctx, actor, want.ID, attributesOf(want))
 		}
 		if err == nil {
-			err = s.Import(ctx, caller, want.ID, ImportSpec{Method: images.ImportRegion, Region: region,
+			err = s.Import(ctx, actor, want.ID, ImportSpec{Method: images.ImportRegion, Region: region,
 				AllMustSucceed: true, Request: string(request), source: source})
 		}
 		if !structs.IsKind(err, structs.KindConflict) {
@@ -54,13 +54,37 @@ func (s *Service) CopyFrom(ctx context.Context, caller policy.Caller, region str
 	return err
 }
 
-// copyFor returns the image that a caller's copy of source becomes.
-func copyFor(caller policy.Caller, source *images.Image) *images.Image {
+// copyFor returns the image that a caller's copy of source becomes. An image for all projects keeps its owner, because
+// a private copy would take its id from all others.
+func copyFor(rd state.Reader, caller policy.Caller, source *images.Image) *images.Image {
 	i := source.Copy()
-	if !caller.IsAdmin() {
+	have := images.GetImage(rd, source.ID)
+	switch {
+	case caller.IsAdmin():
+	case !forAll(source), have != nil && !forAll(have):
 		i.ProjectID, i.Visibility = caller.ProjectID, "private"
+	case hasNamesake(rd, source): // a member must not make a name ambiguous for others
+		i.Visibility = "community"
 	}
 	return i
+}
+
+func hasNamesake(rd state.Reader, of *images.Image) bool {
+	for i := range images.Images(rd) {
+		if i.Name == of.Name && i.ID != of.ID && i.Visibility == "public" {
+			return true
+		}
+	}
+	return false
+}
+
+// copier returns the caller with the rights to create a copy. Whoever may create images may copy one that is for all
+// projects: its data and all its attributes come from the region that has published it.
+func copier(caller policy.Caller, want *images.Image) policy.Caller {
+	if forAll(want) && !caller.IsAdmin() && authorizeCreate(access{caller}, nil) == nil {
+		caller.Roles, caller.Rules = []string{"admin", "member", "reader"}, nil
+	}
+	return caller
 }
 
 func attributesOf(i *images.Image) map[string]any {
@@ -79,7 +103,7 @@ var reach = map[string]int{"private": 0, "shared": 1, "community": 2, "public": 
 func forAll(i *images.Image) bool { return reach[i.Visibility] >= reach["community"] }
 
 // opens reports whether have, which may be nil, has the data of want, and would reach more projects with its owner and
-// visibility and lose none. The copy that a member wants is private, so it opens nothing.
+// visibility and lose none.
 func opens(have, want *images.Image) bool {
 	return have != nil && have.HasData() && have.SHA512 == want.SHA512 && have.DiskFormat == want.DiskFormat &&
 		have.ContainerFormat == want.ContainerFormat && reach[want.Visibility] > reach[have.Visibility] &&
@@ -112,7 +136,7 @@ func checkCopy(rd state.Reader, caller policy.Caller, have, source *images.Image
 	if have == nil {
 		return nil
 	}
-	task, want, own := images.GetImageTask(rd, have.TaskID), copyFor(caller, source), regions.Own(rd)
+	task, want, own := images.GetImageTask(rd, have.TaskID), copyFor(rd, caller, source), regions.Own(rd)
 	serves := have.HasData() && (forAll(have) || have.ProjectID == "" || images.ImageShared(rd, have, want.ProjectID))
 	switch {
 	case !Shows(rd, caller, have) || have.ProjectID != want.ProjectID && !serves:
@@ -145,13 +169,13 @@ func (s *Service) PlanCopy(ctx context.Context, caller policy.Caller, region, na
 	if err != nil {
 		return nil, err
 	}
-	have, want := images.GetImage(rd, source.ID), copyFor(caller, source)
-	if !opens(have, want) {
+	have, want := images.GetImage(rd, source.ID), copyFor(rd, caller, source)
+	if !caller.IsAdmin() || !opens(have, want) {
 		if err := checkCopy(rd, caller, have, source); err != nil || have != nil && have.HasData() {
 			return nil, err
 		}
 	}
-	return want, authorizeCreate(access{caller}, attributesOf(want))
+	return want, authorizeCreate(access{copier(caller, want)}, attributesOf(want))
 }
 
 type assumedKey struct{}

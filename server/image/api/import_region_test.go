@@ -142,7 +142,7 @@ func TestCopyFromARegion(t *testing.T) {
 	}
 	remove := func() { west.do(admin, "DELETE", "/v2/images/"+id, nil).want(t, 204) }
 	east.patch(admin, id, `[{"op": "replace", "path": "/visibility", "value": "public"}]`).want(t, 200)
-	for token, want := range map[string]string{other: "p2 private", admin: "p1 public"} {
+	for token, want := range map[string]string{other: "p1 public", admin: "p1 public"} {
 		require.NoError(t, copyAs(token))
 		require.NoError(t, copyAs(token))
 		west.waitFor(id, "active")
@@ -151,11 +151,19 @@ func TestCopyFromARegion(t *testing.T) {
 			i.Tags, " ", i.MinMemoryMiB, " ", i.Properties["hw_disk_bus"], " ", i.Properties["Size"]))
 		require.NoError(t, copyAs(token))
 		require.Equal(t, index, west.stored(id).ModifyIndex)
-		if token == other {
-			require.ErrorContains(t, copyAs(member), "an image of another project has the id")
-		}
+		require.NoError(t, copyAs(member))
+		west.do(other, "DELETE", "/v2/images/"+id, nil).want(t, 403)
 		remove()
 	}
+
+	// A member takes no public name, and does not open a copy that an administrator has closed.
+	west.image(admin, `{"name": "base", "visibility": "public"}`)
+	require.NoError(t, copyAs(other))
+	west.waitFor(id, "active")
+	require.Equal(t, "community", west.stored(id).Visibility)
+	west.patch(admin, id, `[{"op": "replace", "path": "/visibility", "value": "private"}]`).want(t, 200)
+	require.ErrorContains(t, copyAs(other), "an image of another project has the id")
+	remove()
 
 	// A project that takes the id in advance does not get the data from an administrator.
 	west.image(other, fmt.Sprintf(`{"id": %q, "disk_format": "raw", "container_format": "bare"}`, id))
@@ -179,8 +187,11 @@ func TestAdministratorOpensAPrivateCopy(t *testing.T) {
 		return fmt.Sprint(i.ProjectID, " ", i.Visibility, " ", i.Name, " ", i.Properties["hw_disk_bus"],
 			i.Properties["own"])
 	}
-	show("public")
+	show("shared")
+	east.do(admin, "POST", "/v2/images/"+id+"/members", strings.NewReader(`{"member": "p2"}`),
+		"Content-Type: application/json").want(t, 200)
 	require.NoError(t, copyAs(other))
+	show("public")
 	west.waitFor(id, "active")
 	west.patch(other, id, `[{"op": "replace", "path": "/name", "value": "mine"},
 		{"op": "add", "path": "/own", "value": "!"}]`).want(t, 200)

@@ -75,12 +75,18 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 	return found[0], nil
 }
 
-// named returns the items with a name.
+// named returns the items with a name. The project's own hide the shared ones.
 func (r *resource) named(ctx context.Context, in *service, name string) ([]record, error) {
 	found, err := r.list(ctx, in, r.query(name), false)
 	exact := slices.DeleteFunc(slices.Clone(found), func(item record) bool { return item.text(r.nameKey) != name })
 	if len(exact) == 0 && r.anyCase {
 		return slices.DeleteFunc(found, func(i record) bool { return !strings.EqualFold(i.text(r.nameKey), name) }), err
+	}
+	// Any project can share a network or a group with this one, under any name.
+	foreign := func(item record) bool { return item.text("project_id") != in.project }
+	own := slices.DeleteFunc(slices.Clone(exact), foreign)
+	if r.ofProject && len(own) > 0 {
+		return own, err
 	}
 	return exact, err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -80,4 +81,23 @@ func checkNetworks(requests []NetworkRequest, count int64) error {
 		return invalid("max_count cannot be greater than 1 if an fixed_ip is specified.")
 	}
 	return nil
+}
+
+// NetworksNamed returns the networks in a list that a name stands for in a project: its own, or else those of others.
+// A network that a stranger has shared with the project answers only to its id.
+func NetworksNamed(rd state.Reader, all []Network, project structs.ProjectID, name string) []Network {
+	var own, others []Network
+	for _, n := range all {
+		switch {
+		case n.Name != name:
+		case n.ProjectID == project:
+			own = append(own, n)
+		case !networks.Unsolicited(rd, networks.GetNetwork(rd, structs.NetworkID(n.ID)), project):
+			others = append(others, n)
+		}
+	}
+	if own != nil {
+		return own
+	}
+	return others
 }

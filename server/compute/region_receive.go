@@ -121,14 +121,7 @@ func (s *Service) useIDs(ctx context.Context, caller policy.Caller, spec *Create
 		return err
 	}
 	for i, asked := range spec.Networks {
-		named := slices.DeleteFunc(slices.Clone(all), func(n Network) bool { return n.Name != asked.NetworkID })
-		if len(named) > 1 { // administrators see the networks of all projects
-			if own := slices.DeleteFunc(slices.Clone(named), func(n Network) bool {
-				return n.ProjectID != caller.ProjectID
-			}); len(own) > 0 {
-				named = own
-			}
-		}
+		named := NetworksNamed(rd, all, caller.ProjectID, asked.NetworkID)
 		if len(named) != 1 {
 			return invalid("%d networks are named %s (want one).", len(named), asked.NetworkID)
 		}

@@ -135,7 +135,7 @@ func (s *Service) readNames(ctx context.Context, caller policy.Caller, rd state.
 		return nil, err
 	}
 	for _, net := range nets {
-		if networks.Unsolicited(rd, networks.GetNetwork(rd, structs.NetworkID(net.ID)), caller.ProjectID) {
+		if !slices.Contains(compute.NetworksNamed(rd, nets, caller.ProjectID, net.Name), net) {
 			net.Name = net.ID // a stranger's network must not take a name
 		}
 		n.networks.add(net.ID, net.Name)

@@ -13,6 +13,7 @@ type VPN struct {
 	NetworkID  string    `json:"network_id"`
 	Clients    string    `json:"clients"` // the prefix of their addresses
 	CreatedAt  time.Time `json:"created_at"`
+	Reason     string    `json:"reason,omitempty"` // why it is invalid
 }
 
 // VPNRequest describes a VPN. Every field has a default.

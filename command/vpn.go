@@ -16,6 +16,7 @@ var vpnResource = &resource{word: "vpn", noun: "VPN", api: (*connection).nativeA
 
 type vpnView struct {
 	State      string `json:"state"`
+	Reason     string `json:"reason"`
 	Address    string `json:"address"`
 	Port       int    `json:"port"`
 	InstanceID string `json:"instance_id"`

@@ -303,10 +303,13 @@ func TestNetworkAPIDeletesWhatEC2Made(t *testing.T) {
 	ids := c.everything()
 	ctx, caller, n, r := t.Context(), c.member.Caller, c.o.Network, c.Core.Stale()
 	router := entity(c, vpcs, ids["vpc"])
+	c.do("ReplaceRoute", "RouteTableId", ids["rtb"], "DestinationCidrBlock", "0.0.0.0/0", "NatGatewayId", ids["nat"])
+	require.NotContains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
 	for f := range networks.FloatingIPs(r) {
 		require.NoError(t, n.FloatingIPs.Delete(ctx, caller, f.ID, nil))
 	}
 	require.Equal(t, "failed", c.do("DescribeNatGateways").first("state"))
+	require.Contains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
 	for p := range networks.ProjectPorts(r, c.member.Project) {
 		if !p.Managed() {
 			require.NoError(t, n.Ports.Delete(ctx, caller, p.ID, nil))

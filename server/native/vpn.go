@@ -46,7 +46,8 @@ func viewVPN(s vpn.Status, err error) (any, error) {
 		return nil, err
 	}
 	v := api.VPN{State: s.State, Port: int(s.Endpoint.Port()), ServerName: vpn.Name, InstanceID: string(s.InstanceID),
-		NetworkID: string(s.NetworkID), Clients: s.Route.Destination.String(), CreatedAt: s.CreatedAt.Time()}
+		NetworkID: string(s.NetworkID), Clients: s.Route.Destination.String(), CreatedAt: s.CreatedAt.Time(),
+		Reason: s.Reason}
 	if s.Endpoint.IsValid() {
 		v.Address = s.Endpoint.Addr().String()
 	}

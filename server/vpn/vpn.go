@@ -54,6 +54,7 @@ const (
 type Status struct {
 	*authorities.VPN
 	State    string
+	Reason   string         // why it is Invalid
 	Endpoint netip.AddrPort // invalid if no port is forwarded
 }
 
@@ -67,8 +68,12 @@ func StatusOf(r state.Reader, v *authorities.VPN) Status {
 	}
 	c := authorities.GetCertificate(r, v.ProjectID, v.CertificateID)
 	switch {
-	case ins == nil || ins.Deleted() || !s.Endpoint.IsValid() || c == nil || c.RevokedAt != 0:
-		s.State = Invalid
+	case ins == nil || ins.Deleted():
+		s.State, s.Reason = Invalid, "its instance was deleted"
+	case !s.Endpoint.IsValid():
+		s.State, s.Reason = Invalid, "its floating IP, port or port forwarding was deleted or changed"
+	case c == nil || c.RevokedAt != 0:
+		s.State, s.Reason = Invalid, "its certificate was revoked"
 	case ins.VM == instances.VMBuilding:
 		s.State = Pending
 	case ins.VM == instances.VMActive:

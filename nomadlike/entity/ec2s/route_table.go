@@ -152,10 +152,14 @@ func (route Route) Leads(r state.Reader, vpc structs.RouterID) bool {
 }
 
 // Active reports whether the router forwards by this route. A route to an interface becomes inactive
-// when the Network API removes its extra route.
+// when the Network API removes its extra route, and a route to a
+// NAT gateway when it takes the gateway's floating IP.
 func (route Route) Active(r state.Reader, vpc structs.RouterID) bool {
 	if route.Target.PortID != "" {
 		return slices.Contains(networks.GetRouter(r, vpc).Routes, route.extra(r, vpc))
+	}
+	if route.Target.NATID != "" && len(slices.Collect(networks.PortFloatingIPs(r, route.Target.NATID))) == 0 {
+		return false
 	}
 	return route.Leads(r, vpc)
 }

@@ -17,9 +17,11 @@ type Region struct {
 	LagMS int64 `json:"lag_ms"`
 	// CACertificates has the region's CAs in PEM. They verify its URL unless the operator has other certificates.
 	CACertificates string `json:"ca_certificates"`
-	// Reason says why it is down, and Servers has their RPC addresses. Both are for administrators.
+	// Reason says why it is down or held, and Servers has their RPC addresses. Both are for administrators.
 	Reason  string   `json:"reason,omitempty"`
 	Servers []string `json:"servers,omitempty"`
+	// Held is set while it does not follow the authoritative region, whose state went back.
+	Held bool `json:"held,omitempty"`
 }
 
 // RegionTokenRequest describes a new token for a region.
@@ -86,4 +88,11 @@ func (c *Client) RemoveRegion(ctx context.Context, name string) error {
 func (c *Client) PromoteRegion(ctx context.Context) (p Promotion, err error) {
 	err = c.put(ctx, "/v1/federation/promote", struct{}{}, &p)
 	return p, err
+}
+
+// FollowAuthority lets a held region take the older identities of the authoritative one. It deletes the projects and
+// users that those lack.
+func (c *Client) FollowAuthority(ctx context.Context) (region Region, err error) {
+	err = c.put(ctx, "/v1/federation/follow", struct{}{}, &region)
+	return region, err
 }

@@ -24,9 +24,26 @@ func (c *Client) SaveSnapshot(ctx context.Context, passphrase string) ([]byte, e
 // log index. It fails with 400 for a damaged snapshot, and without force with 409 for one that has
 // running operations.
 func (c *Client) RestoreSnapshot(ctx context.Context, snapshot []byte, passphrase string, force bool) (uint64, error) {
+	return c.RestoreSnapshotWith(ctx, snapshot, passphrase, RestoreOptions{Force: force})
+}
+
+// RestoreOptions name the risks that a restore accepts. Any other is refused with 409.
+type RestoreOptions struct {
+	Force             bool // all risks
+	AllowRunning      bool // the snapshot has running operations
+	AllowOtherCluster bool // it replaces the instances of another cluster
+	AllowAuthority    bool // it takes the authoritative region of a federation back
+}
+
+// RestoreSnapshotWith is RestoreSnapshot with a choice of risks.
+func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passphrase string,
+	o RestoreOptions) (uint64, error) {
 	query := url.Values{}
-	if force {
-		query.Set("force", "true")
+	for name, set := range map[string]bool{"force": o.Force, "allow_running": o.AllowRunning,
+		"allow_other_cluster": o.AllowOtherCluster, "allow_authority": o.AllowAuthority} {
+		if set {
+			query.Set(name, "true")
+		}
 	}
 	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodPut, snapshotPath, query, snapshot)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 func init() {
 	register(func() *definition {
-		var force bool
+		var options api.RestoreOptions
 		var p passphraseFlag
 		return &definition{
 			name: "operator snapshot restore", usage: "[options] FILE",
@@ -22,8 +22,13 @@ func init() {
 				"changes nothing. There is no confirmation. For administrators.",
 			flags: func(set *flag.FlagSet) {
 				p.register(set)
-				set.BoolVar(&force, "force", false, "Restore it even if it has running operations, most of "+
-					"which then fail, or if it replaces the instances of another cluster or the users of all regions")
+				set.BoolVar(&options.AllowRunning, "allow-running", false,
+					"Restore it even if it has running operations, most of which then fail")
+				set.BoolVar(&options.AllowOtherCluster, "allow-other-cluster", false,
+					"Restore it even if it replaces the instances of another cluster")
+				set.BoolVar(&options.AllowAuthority, "allow-authority", false,
+					"Restore it even if it takes the users and projects of the authoritative region back")
+				set.BoolVar(&options.Force, "force", false, "The same as all three -allow flags")
 			},
 			run: func(ctx context.Context, s *session, args []string) error {
 				passphrase, err := p.read()
@@ -38,7 +43,7 @@ func init() {
 				if err != nil {
 					return err
 				}
-				index, err := client.RestoreSnapshot(ctx, data, passphrase, force)
+				index, err := client.RestoreSnapshotWith(ctx, data, passphrase, options)
 				if err != nil && !errors.As(err, new(*api.Error)) {
 					return fmt.Errorf("%w; either all servers have restored the state or none has: try again", err)
 				}

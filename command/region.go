@@ -26,6 +26,7 @@ func init() {
 	register(regionJoin)
 	register(regionList)
 	register(regionPromote)
+	register(regionFollow)
 	register(func() *definition {
 		return &definition{name: "region remove", usage: "[options] NAME", synopsis: "Take a region out", agent: true,
 			min: 1, max: 1,
@@ -156,8 +157,9 @@ func regionList() *definition {
 				rows := [][]string{{"Name", "URL", "Status", "Authoritative", "Lag", "Reason"}}
 				for _, r := range all {
 					lag := (time.Duration(r.LagMS+999) * time.Millisecond).Truncate(time.Second).String()
-					rows = append(rows, []string{r.Name, r.URL, r.Status, pick(r.Authoritative, "yes", ""),
-						pick(r.Status == "up" && !r.Authoritative, lag, ""), r.Reason})
+					rows = append(rows, []string{r.Name, r.URL, pick(r.Held, "held", r.Status),
+						pick(r.Authoritative, "yes", ""), pick(r.Status == "up" && !r.Authoritative, lag, ""),
+						r.Reason})
 				}
 				table(w, rows)
 			})
@@ -192,8 +194,28 @@ func regionPromote() *definition {
 			}
 			return s.print(p, func(io.Writer) {
 				s.notef("Region %s is authoritative.%s", p.Region, pick(p.HandedOver, "", " The former one did not "+
-					"answer. If it is lost for good, run `kilonova region remove` for it."))
+					"hand over. If it is lost for good, run `kilonova region remove` for it."))
 			})
+		}}
+}
+
+func regionFollow() *definition {
+	return &definition{name: "region follow", usage: "[options]", synopsis: "Let a held region take older identities",
+		agent: true, output: true,
+		prose: "A region is held when the state of the authoritative one went back, as after a restore. This command " +
+			"makes the region of -region or -address follow it again. The projects that `kilonova region list` names " +
+			"are deleted there with their jobs and routers, and users get their old passwords and roles. To keep " +
+			"them, run `kilonova region promote` instead. For administrators.",
+		run: func(ctx context.Context, s *session, _ []string) error {
+			client, err := s.native(ctx)
+			if err != nil {
+				return err
+			}
+			region, err := client.FollowAuthority(ctx)
+			if err != nil {
+				return err
+			}
+			return s.print(region, func(io.Writer) { s.notef("Region %s follows the authoritative one.", region.Name) })
 		}}
 }
 

@@ -125,6 +125,9 @@ func (f *Federation) takeChange(ctx context.Context, l Leader, s rpc.Stream, sou
 	if err != nil {
 		return err
 	}
+	if err := f.checkHold(ctx, l, st, rows); err != nil {
+		return err
+	}
 	pause := agePause
 	if f.cfg.MaxAge > 0 {
 		pause = min(pause, f.cfg.MaxAge/4)
@@ -143,7 +146,15 @@ func (f *Federation) takeChange(ctx context.Context, l Leader, s rpc.Stream, sou
 		}
 	}
 	if regions.Followed(st) == "" {
-		f.logLost(st, source, rows)
+		f.logLost(st, "another region was promoted, its identities have replaced those of this one", source, rows)
+	} else if regions.GetHold(st) != nil {
+		f.logLost(st, "the hold has ended, other identities have replaced those of this region", source, rows)
+	}
+	for _, p := range deletedBy(st, rows) {
+		f.logger.Warn("project deleted by another region", "project", p.ID, "name", p.Name, "from", source)
+		if f.cfg.ProjectDeleted != nil {
+			f.cfg.ProjectDeleted(st, p.ID)
+		}
 	}
 	return nil
 }
@@ -178,10 +189,9 @@ func changesOf(st state.Reader, received []state.Row, buckets []byte) (rows []st
 	}), nil
 }
 
-// logLost lists how a former authority's tables st differed from those of the promoted region.
-func (f *Federation) logLost(st state.Reader, source string, rows []state.Row) {
-	f.logger.Warn("another region was promoted, its identities have replaced those of this one", "from", source,
-		"differences", len(rows))
+// logLost lists how this region's tables st differed from those that have replaced them.
+func (f *Federation) logLost(st state.Reader, event, source string, rows []state.Row) {
+	f.logger.Warn(event, "from", source, "differences", len(rows))
 	for _, row := range rows[:min(len(rows), maxLost)] {
 		effect := "replaced"
 		if len(row.Value) == 0 {

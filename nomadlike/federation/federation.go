@@ -35,6 +35,8 @@ type Config struct {
 	MaxAge time.Duration
 	TLS    *rpc.TLS // nil without TLS
 	Logger hclog.Logger
+	// ProjectDeleted, if set, is called on the leader after it has copied the deletion of a project.
+	ProjectDeleted func(before state.Reader, id structs.ProjectID)
 }
 
 // Leader is a server while it leads. Its proposals fail afterwards.
@@ -55,8 +57,8 @@ type Federation struct {
 	originals *nomadlike.Combined[*status]
 
 	mu       sync.Mutex
-	answered map[string]string          // by region, the server that has answered last
-	claims   map[string]regions.Version // by region, from its last answer; none after a failure
+	answered map[string]string  // by region, the server that has answered last
+	claims   map[string]*status // by region, the answers of the last survey
 }
 
 // askPause is the least time between two requests of CatchUp to the authoritative region.
@@ -65,7 +67,7 @@ const askPause = 50 * time.Millisecond
 // New returns a federation that reaches no other region before Register. The caller must call Close.
 func New(cfg Config, core nomadlike.Core) *Federation {
 	f := &Federation{cfg: cfg, logger: cfg.Logger.Named("regions"), core: core, answered: map[string]string{},
-		claims: map[string]regions.Version{}, pool: rpc.NewPool(nil)}
+		pool: rpc.NewPool(nil)}
 	f.originals = nomadlike.NewCombined(askPause, func(ctx context.Context) (*status, error) {
 		return f.status(ctx, regions.Followed(core.Stale()))
 	})
@@ -169,6 +171,10 @@ func (f *Federation) CatchUp(ctx context.Context) error {
 	authority := regions.Followed(f.core.Stale())
 	if authority == "" {
 		return nil
+	}
+	if regions.GetHold(f.core.Stale()) != nil {
+		return structs.Errorf(structs.KindUnavailable, "region %s does not follow the authoritative region %s, whose "+
+			"state went back", f.cfg.Region, authority)
 	}
 	original, err := f.originals.Ask(ctx)
 	if err == nil {

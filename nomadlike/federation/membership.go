@@ -230,7 +230,7 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 	}
 	req := &regions.PromoteRequest{Name: f.cfg.Region, From: regions.GetFederation(st).Version.Epoch}
 	server, err := f.Reach(ctx, former)
-	if err == nil {
+	if err == nil && regions.GetHold(st) == nil { // a held region must not take the former one's tables
 		if _, err := Call[structs.Ack](ctx, server, "Region.HandOver", req); err != nil {
 			return false, err
 		}
@@ -244,7 +244,7 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 	}
 	switch {
 	case ctx.Err() != nil:
-		return false, err
+		return false, cmp.Or(err, ctx.Err())
 	case regions.CopiedAt(st) == 0:
 		return false, structs.Errorf(structs.KindConflict, "%w, and this region has never had its identities", err)
 	}

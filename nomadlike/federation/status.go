@@ -3,6 +3,7 @@ package federation
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,8 @@ type statusRequest struct {
 type status struct {
 	Version regions.Version `codec:"version"`
 	AgeMS   int64           `codec:"age"` // of its copy of the shared tables
+	Removed []string        `codec:"removed,omitempty"`
+	Hold    string          `codec:"hold,omitempty"` // the reason of its regions.Hold
 	addr    string          // of the server that has answered
 }
 
@@ -33,7 +36,11 @@ func (f *Federation) rpcStatus(ctx context.Context, _ string, req *statusRequest
 		return nil, structs.Errorf(structs.KindUnavailable, "this server is not in region %.64q of a federation",
 			req.Region)
 	}
-	s := &status{Version: regions.GetFederation(st).Version}
+	s := &status{Version: regions.GetFederation(st).Version, Removed: regions.GetFederation(st).Removed}
+	hold := regions.GetHold(st)
+	if hold != nil {
+		s.Hold = hold.Reason
+	}
 	if at := regions.CopiedAt(st); at != 0 {
 		s.AgeMS = max(0, now().Sub(at).Milliseconds())
 	}
@@ -47,6 +54,8 @@ type Status struct {
 	Err           error // nil if it answers
 	// Lag is 0 if it has the newest identities, and else at least the time since it has had them.
 	Lag time.Duration
+	// Hold says why it does not follow the authoritative region, or is "".
+	Hold string
 }
 
 // Survey asks all regions for their status, and returns them by name. A cluster that is alone has none.
@@ -62,6 +71,9 @@ func (f *Federation) Survey(ctx context.Context) []Status {
 		wg.Go(func() { answers[i], all[i].Err = f.surveyOne(ctx, all[i].Name) })
 	}
 	wg.Wait()
+	if ctx.Err() == nil {
+		f.keepClaims(all, answers)
+	}
 	var original *status
 	for i, s := range all {
 		if s.Authoritative {
@@ -69,7 +81,11 @@ func (f *Federation) Survey(ctx context.Context) []Status {
 		}
 	}
 	for i, a := range answers {
-		if a != nil && (original == nil || !a.Version.Includes(original.Version)) {
+		if a == nil {
+			continue
+		}
+		all[i].Hold = a.Hold
+		if original == nil || a.Hold != "" || !a.Version.Includes(original.Version) {
 			all[i].Lag = max(time.Duration(a.AgeMS), 1) * time.Millisecond
 		}
 	}
@@ -82,27 +98,45 @@ func (f *Federation) surveyOne(ctx context.Context, region string) (*status, err
 		defer cancel()
 		return f.rpcStatus(ctx, region, &statusRequest{region})
 	}
-	s, err := f.status(ctx, region)
-	if ctx.Err() != nil {
-		return s, err
-	}
+	return f.status(ctx, region)
+}
+
+// keepClaims stores the answers of a survey together, so that source never has the claim of a removed region without
+// the answers of those that know of the removal.
+func (f *Federation) keepClaims(all []Status, answers []*status) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_, was := f.claims[region]
-	var down *DownError
-	if delete(f.claims, region); err == nil {
-		f.claims[region] = s.Version
+	claims := map[string]*status{}
+	for i, s := range all {
+		answered := f.claims[s.Name] != nil
+		var down *DownError
+		switch {
+		case s.Name == f.cfg.Region:
+		case s.Err == nil:
+			claims[s.Name] = answers[i]
+			if !answered {
+				f.logger.Info("region answers", "region", s.Name, "server", answers[i].addr)
+			}
+		case answered && errors.As(s.Err, &down):
+			f.logger.Warn("region does not answer", "region", s.Name, "error", down.Cause)
+		}
 	}
-	if err == nil && !was {
-		f.logger.Info("region answers", "region", region, "server", s.addr)
-	} else if was && errors.As(err, &down) {
-		f.logger.Warn("region does not answer", "region", region, "error", down.Cause)
+	f.claims = claims
+}
+
+// removed returns the removed regions by the newest answer in this region's epoch. The caller holds f.mu.
+func (f *Federation) removed(own *regions.Federation) []string {
+	newest := &status{Version: own.Version, Removed: own.Removed}
+	for _, s := range f.claims {
+		if s.Version.Compare(own.Version) == 0 && s.Version.Serial > newest.Version.Serial {
+			newest = s
+		}
 	}
-	return s, err
+	return newest.Removed
 }
 
 // source returns the region whose shared tables this one must copy, or "" if it has the original: one that knows
-// of a later promotion, or else the authoritative one.
+// of a later promotion, or else the authoritative one. The promotion of a removed region does not count.
 func (f *Federation) source() string {
 	st := f.core.Stale()
 	if !joined(st) { // after the restore of an older state
@@ -111,9 +145,14 @@ func (f *Federation) source() string {
 	source, best := regions.Followed(st), regions.GetFederation(st).Version
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	removed := f.removed(regions.GetFederation(st))
 	for r := range regions.All(st) {
-		if claim, ok := f.claims[r.Name]; ok && !claim.Pending() && claim.Compare(best) > 0 {
-			source, best = r.Name, claim
+		claim := f.claims[r.Name]
+		if claim == nil || claim.Version.Pending() || slices.Contains(removed, claim.Version.Authority) {
+			continue
+		}
+		if claim.Version.Compare(best) > 0 {
+			source, best = r.Name, claim.Version
 		}
 	}
 	return source

@@ -40,6 +40,8 @@ func RegionServices(f *federation.Federation, secret string) []*httpapi.Service 
 				"ttl_seconds": {"type": "integer", "minimum": 1, "maximum": 31536000}`)},
 		{Method: put, Path: "/join", Rule: httpapi.Anyone, Handler: h.join, Audited: true,
 			Body: object(`"secret", "token"`, url+`, "secret": {"type": "string"}, "token": {"type": "string"}`)},
+		{Method: put, Path: "/follow", Rule: admin("kilonova:federation:follow"), Handler: h.follow,
+			Body: object("", "")},
 		{Method: put, Path: "/promote", Rule: admin("kilonova:federation:promote"), Handler: h.promote,
 			Body: object("", "")}})
 	all.Scopes, whole.Scopes = policy.SystemScope, policy.SystemScope
@@ -53,7 +55,7 @@ type regionRoutes struct {
 
 func (h regionRoutes) view(r *httpapi.Request, s federation.Status) api.Region {
 	v := api.Region{Name: s.Name, URL: s.URL, Local: s.Name == h.Own(), Authoritative: s.Authoritative, Status: "up",
-		LagMS: s.Lag.Milliseconds()}
+		LagMS: s.Lag.Milliseconds(), Held: s.Hold != ""}
 	for _, ca := range s.CAs {
 		v.CACertificates += string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca}))
 	}
@@ -61,6 +63,7 @@ func (h regionRoutes) view(r *httpapi.Request, s federation.Status) api.Region {
 		v.Status = "down"
 	}
 	if r.Token != nil && r.Caller.IsAdmin() {
+		v.Reason = s.Hold
 		for _, server := range s.Servers {
 			v.Servers = append(v.Servers, server.RPC)
 		}
@@ -135,4 +138,11 @@ func (h regionRoutes) update(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	return h.show(r, r.Vars["name"])
+}
+
+func (h regionRoutes) follow(r *httpapi.Request) (any, error) {
+	if err := h.Follow(r.Context()); err != nil {
+		return nil, err
+	}
+	return h.show(r, h.Own())
 }

@@ -87,11 +87,11 @@ func isGone(s *httpapi.Service, route string) bool {
 	})
 }
 
-// toAuthority leaves the request to this region if the authoritative one is down. The state machine then refuses
-// all but logins and revocations.
+// toAuthority leaves the request to this region if the authoritative one is down or went back. The state machine
+// then refuses all but logins and revocations.
 func (l *Link) toAuthority(r *http.Request) (*http.Response, error) {
 	authority := regions.Followed(l.core.Stale())
-	if authority == "" {
+	if authority == "" || regions.GetHold(l.core.Stale()) != nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), authorityWait)

@@ -6,10 +6,12 @@ package restore
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -80,7 +82,7 @@ var Commit = fsm.RegisterOnce(173, "restore-commit", func(tx *state.Txn, r *Requ
 	for p := range partTable.Scan(tx, "id", r.ID) {
 		parts = append(parts, bytes.NewReader(p.Data))
 	}
-	return replace(tx, io.MultiReader(parts...))
+	return replace(tx, r.ID, io.MultiReader(parts...))
 }).Since(fsm.FormatTrust)
 
 // Recovered treats the present state as a restored one. The survivor of a lost quorum may lack
@@ -90,10 +92,10 @@ var Recovered = fsm.RegisterOnce(179, "restore-recovered", func(tx *state.Txn, _
 	if err := tx.Persist(&own); err != nil {
 		return fsm.None{}, err
 	}
-	return replace(tx, &own)
+	return replace(tx, "recovery", &own)
 }).Since(fsm.FormatTrust)
 
-func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
+func replace(tx *state.Txn, id string, snapshot io.Reader) (fsm.None, error) {
 	saved := state.NewStore()
 	if err := saved.Restore(snapshot); err != nil {
 		return fsm.None{}, structs.Errorf(structs.KindInvalid, "cannot decode the snapshot: %w", err)
@@ -108,6 +110,7 @@ func replace(tx *state.Txn, snapshot io.Reader) (fsm.None, error) {
 	cluster.Format = format
 	settings.PutClusterSettings(tx, &cluster)
 	settings.Convert(tx, savedFormat)
+	regions.Restored(tx, fmt.Sprintf("%s@%d", id, tx.Index()))
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
 	volumes.Restored(tx)

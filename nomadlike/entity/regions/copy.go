@@ -97,6 +97,7 @@ func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 		settings.PutClusterSettings(tx, &s)
 	}
 	ageTable.Put(tx, &copyAge{At: r.At})
+	holdTable.Delete(tx, only)
 	return fsm.None{}, nil
 }
 

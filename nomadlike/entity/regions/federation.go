@@ -23,6 +23,10 @@ type Federation struct {
 	GossipKey []byte `codec:"key" json:"-"`
 	// Keystone is set if an external Keystone has the identities. Regions then copy the list of regions, but no users.
 	Keystone bool `codec:"keystone,omitempty"`
+	// Restores has the last restores of the authoritative region, the oldest first.
+	Restores []Restore `codec:"restores,omitempty" since:"16,drop"`
+	// Removed has the regions that were removed and have not joined again.
+	Removed []string `codec:"removed,omitempty" since:"16,drop"`
 }
 
 // Version names a state of the shared tables.
@@ -132,6 +136,7 @@ var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *Pro
 		ageTable.Put(tx, &copyAge{At: r.Now})
 	}
 	takeStaged(tx)
+	holdTable.Delete(tx, only)
 	f.Version = Version{Epoch: r.From + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
 	federationTable.Put(tx, &f)
 	return fsm.None{}, nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -133,6 +134,9 @@ var Remove = fsm.RegisterOnce(702, "region-remove", change(func(tx *state.Txn, r
 	dropTokens(tx, func(t *Token) bool { return t.Region == r.Name })
 	f := *GetFederation(tx)
 	f.GossipKey = r.GossipKey
+	if settings.Reached(tx, fsm.FormatOwners) {
+		f.Removed = append(slices.Clone(f.Removed), r.Name)
+	}
 	federationTable.Put(tx, &f)
 	for _, k := range slices.Collect(identities.TokenKeys(tx)) {
 		identities.DeleteTokenKey(tx, k.ID)

@@ -157,9 +157,19 @@ var Admit = fsm.RegisterOnce(704, "region-admit", func(tx *state.Txn, r *AdmitRe
 		f.Version.Epoch = r.Applicant.Version.Epoch + 1
 		federationTable.Put(tx, &f)
 	}
+	forgetRemoval(tx, r.Applicant.Region.Name)
 	countChange(tx)
 	return fsm.None{}, put(tx, &r.Applicant.Region)
 }).Since(fsm.FormatRegions)
+
+func forgetRemoval(tx *state.Txn, name string) {
+	f := *GetFederation(tx)
+	i := slices.Index(f.Removed, name)
+	if i >= 0 {
+		f.Removed = slices.Concat(f.Removed[:i], f.Removed[i+1:])
+		federationTable.Put(tx, &f)
+	}
+}
 
 // Join makes this cluster a member. Its identities follow by Replicate.
 var Join = fsm.RegisterOnce(705, "region-join", func(tx *state.Txn, r *JoinRequest) (fsm.None, error) {

@@ -34,6 +34,8 @@ type Client struct {
 	token  TokenFunc
 	http   *http.Client
 	region string
+	// jobsOf is the project that requests about a job name, or "".
+	jobsOf string
 	// passphrase is set in the copy of the client that sends one request about a snapshot.
 	passphrase string
 }
@@ -59,6 +61,14 @@ func (c *Client) Address() string { return c.base.String() }
 func (c *Client) In(region string) *Client {
 	other := *c
 	other.region = region
+	return &other
+}
+
+// JobsOf returns a client with which an administrator reads and stops the jobs of another project. The agent refuses
+// its other changes of jobs.
+func (c *Client) JobsOf(projectID string) *Client {
+	other := *c
+	other.jobsOf = projectID
 	return &other
 }
 
@@ -193,6 +203,9 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	}
 	if to.RawQuery = query.Encode(); c.region != "" && !query.Has("region") {
 		to.RawQuery = strings.TrimPrefix(to.RawQuery+"&region="+url.QueryEscape(c.region), "&")
+	}
+	if c.jobsOf != "" && strings.HasPrefix(path, "/v1/jobs") && !query.Has("project") {
+		to.RawQuery = strings.TrimPrefix(to.RawQuery+"&project="+url.QueryEscape(c.jobsOf), "&")
 	}
 	request, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(body))
 	if err != nil {

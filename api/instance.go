@@ -124,3 +124,8 @@ func (c *Client) putInstance(ctx context.Context, id, path string, body []byte) 
 	}
 	return response.Body.Close()
 }
+
+// UnprotectInstance lifts the protection against stops and deletion that the EC2 API has given an instance.
+func (c *Client) UnprotectInstance(ctx context.Context, id string) error {
+	return c.remove(ctx, "/v1/instances/"+url.PathEscape(id)+"/protection", false)
+}

@@ -49,6 +49,8 @@ type definition struct {
 	agent bool
 	// duringOutage implies -stale, for commands about the servers themselves.
 	duringOutage bool
+	// anyJob adds -project, with which administrators name a job of another project.
+	anyJob bool
 	// output adds -json and -t.
 	output   bool
 	min, max int // number of arguments; max < 0 is no limit
@@ -80,6 +82,8 @@ type session struct {
 	Env
 	general generalFlags
 	output  outputFlags
+	// jobProject is the flag -project of a command about a job.
+	jobProject string
 }
 
 // usageError is an error in the arguments.
@@ -206,6 +210,9 @@ var listVerb = regexp.MustCompile(` (list|list-peers|members|stores|rules|grants
 func (a *adapter) ownFlags(s *session, set *flag.FlagSet) {
 	if a.output {
 		s.output.register(set)
+	}
+	if a.anyJob {
+		set.StringVar(&s.jobProject, "project", "", "Name or id of the job's `PROJECT`; for administrators")
 	}
 	if a.output && listVerb.MatchString(a.name) {
 		set.StringVar(&s.output.columns, "columns", "", "Print these `COLUMNS`, separated by commas: headings of the "+

@@ -35,6 +35,12 @@ var plainChanges = []instanceChange{
 		prose: "Boots the instance from its own disk again."},
 	{verb: "unlock", ask: plainAction("unlock"), synopsis: "Allow changes of instances again",
 		prose: "Removes the lock. Only an administrator can remove that of an administrator."},
+	{verb: "unprotect", synopsis: "Lift the EC2 protection of instances",
+		prose: "Clears the attributes disableApiTermination and disableApiStop. Administrators can do so in every " +
+			"project.",
+		ask: func(ctx context.Context, q *request, i record) error {
+			return q.connection.native.UnprotectInstance(ctx, i.text("id"))
+		}},
 	{verb: "restore", ask: plainAction("restore"), status: "ACTIVE", synopsis: "Bring back deleted instances",
 		prose: "Brings back an instance by its id, in a cloud that keeps deleted instances for a reclaim_interval."},
 	{verb: "crash-dump", ask: plainAction("trigger_crash_dump"), synopsis: "Make guests write a crash dump",
@@ -59,6 +65,7 @@ func instanceDelete() instanceChange {
 			set.BoolVar(&force, "force", false, "Delete at once, even if the cloud keeps deleted instances for a time")
 		},
 		ask: func(ctx context.Context, q *request, i record) error {
+			q.noteDependents(ctx, instanceResource, i)
 			if force {
 				return q.act(ctx, i, "forceDelete", nil)
 			}

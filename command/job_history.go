@@ -13,7 +13,7 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "job history", usage: "[options] JOB", synopsis: "List the versions and runs of a job", agent: true,
-			output: true, min: 1, max: 1, run: runJobHistory,
+			anyJob: true, output: true, min: 1, max: 1, run: runJobHistory,
 			prose: "Lists the versions that a job keeps, with their deployments and changes, and the runs of a " +
 				"batch job.",
 		}
@@ -21,7 +21,7 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "job inspect", usage: "[options] JOB [VERSION]", synopsis: "Print a version of a job", agent: true,
-			output: true, min: 1, max: 2, run: runJobInspect,
+			anyJob: true, output: true, min: 1, max: 2, run: runJobInspect,
 			prose: "Prints a version as JSON, by default the present one. User data is shown only as a hash.",
 		}
 	})

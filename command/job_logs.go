@@ -14,7 +14,7 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "job logs", usage: "[options] JOB [SLOT]", synopsis: "Print the consoles of a job's guests",
-			agent: true, min: 1, max: 2, run: runJobLogs,
+			anyJob: true, agent: true, min: 1, max: 2, run: runJobLogs,
 			prose: "Prints the console of one slot, or of all slots of a service or of the newest run. A slot in a " +
 				"run " +
 				"keeps the last 4 KiB when its guest has ended.",

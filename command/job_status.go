@@ -15,7 +15,7 @@ func init() {
 	register(func() *definition {
 		return &definition{
 			name: "job status", usage: "[options] JOB", synopsis: "Show a job and its slots", agent: true, output: true,
-			min: 1, max: 1, run: runJobStatus,
+			anyJob: true, min: 1, max: 1, run: runJobStatus,
 			prose: "Shows the groups of a job, and each slot with its state, its addresses, and the reason if it is " +
 				"not available. The instance of a slot has the slot's name. " + regionsProse,
 		}
@@ -27,7 +27,12 @@ func (s *session) jobClient(ctx context.Context, name string) (*api.Client, erro
 	if name == "" || strings.ContainsAny(name, "./") {
 		return nil, usagef("invalid job name %q (want one of `kilonova job list`, not a file)", name)
 	}
-	return s.native(ctx)
+	c, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	project, err := c.idOf(ctx, projectResource, s.jobProject)
+	return c.native.JobsOf(project), err
 }
 
 // jobStatus is the result of job status.

@@ -14,7 +14,7 @@ func init() {
 		c := &jobStop{}
 		return &definition{
 			name: "job stop", usage: "[options] JOB", synopsis: "Delete the instances of a job", agent: true,
-			output: true, min: 1, max: 1, flags: c.flags, run: c.run,
+			anyJob: true, output: true, min: 1, max: 1, flags: c.flags, run: c.run,
 			prose: "Deletes the instances of a job with their local disks, and cancels its runs. The slots keep " +
 				"their " +
 				"addresses and volumes for the next `kilonova job run`. " + regionsProse + " " + followProse,

@@ -2,14 +2,9 @@ package command
 
 import (
 	"context"
-	"errors"
 	"flag"
-	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
-
-	"github.com/gophercloud/gophercloud/v2"
 )
 
 var (
@@ -60,55 +55,6 @@ func init() {
 	})
 	register(func() *definition { return enableCommand(projectResource, true) })
 	register(func() *definition { return enableCommand(projectResource, false) })
-}
-
-func projectDelete() *definition {
-	var force bool
-	d := deleteCommand(projectResource, "Deletes projects with their jobs, certificates, routers and floating IPs, "+
-		"and the networks and security groups that no instance uses; for administrators. It refuses a project that "+
-		"has instances or volumes. Images stay.", func(ctx context.Context, q *request, project record) error {
-		if !force {
-			if err := q.checkEmpty(ctx, project.text("id")); err != nil {
-				return err
-			}
-		}
-		return projectResource.remove(ctx, q.in, project)
-	})
-	d.flags = func(set *flag.FlagSet) {
-		set.BoolVar(&force, "force", false, "Delete a project that has instances or volumes. They stay, and the "+
-			"instances keep running without routers and floating IPs")
-	}
-	return d
-}
-
-// checkEmpty returns an error that names the instances and volumes of a project, if it has any.
-func (c *connection) checkEmpty(ctx context.Context, project string) error {
-	var left []string
-	for _, r := range []*resource{instanceResource, volumeResource} {
-		in, err := r.api(c)
-		if errors.As(err, new(*gophercloud.ErrEndpointNotFound)) {
-			continue
-		}
-		var items []record
-		if err == nil {
-			items, err = r.list(ctx, in, url.Values{"all_tenants": {"true"}, "project_id": {project}}, false)
-		}
-		if err != nil {
-			return fmt.Errorf("cannot check the project for %ss (-force skips the check): %w", r.noun, err)
-		}
-		const shown = 10
-		for _, item := range items[:min(len(items), shown)] {
-			left = append(left, r.label(item))
-		}
-		if len(items) > shown {
-			left = append(left, fmt.Sprintf("and %d more", len(items)-shown))
-		}
-	}
-	if len(left) == 0 {
-		return nil
-	}
-	return fmt.Errorf("the project has instances or volumes (want to delete them first, or -force):\n%s",
-		indent(strings.Join(left, "\n")))
 }
 
 func domainFlag(set *flag.FlagSet, value *string) {

@@ -31,7 +31,9 @@ func newRegion(t *testing.T, name string) (_ *cloud, stop func()) {
 	stop = federationtest.Start(t, c.core, name, func(f *federation.Federation) {
 		link := region.NewLink(c.core, f, hclog.NewNullLogger())
 		auth.Copy = f
-		handler, err := httpapi.NewHandler(c.core, append(native.RegionServices(f, name), identityapi.Services(c.core,
+		services := append(native.RegionServices(f, name),
+			native.Services(native.Options{Transport: link.Transport})...)
+		handler, err := httpapi.NewHandler(c.core, append(services, identityapi.Services(c.core,
 			auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Identity}})...),
 			httpapi.Options{Auth: auth, Forward: link.Forward})
 		require.NoError(t, err)

@@ -3,10 +3,14 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/google/uuid"
 )
 
 // request is one run of a command about a resource, after the login.
@@ -18,6 +22,8 @@ type request struct {
 	// destroys says that the command loses data, so that a missing name such as db01 must not count as
 	// the beginning of an id.
 	destroys bool
+	// deletedOwners lets the whole id of a deleted project or user stand for a record without other fields.
+	deletedOwners bool
 }
 
 // safePrefix is the length of the shortest prefix of an id for a command that destroys.
@@ -38,7 +44,7 @@ func (r *resource) command(d definition, run func(context.Context, *request) err
 		if err != nil {
 			return err
 		}
-		return run(ctx, &request{s, c, in, args, destroys})
+		return run(ctx, &request{session: s, connection: c, in: in, args: args, destroys: destroys})
 	}
 	return &d
 }
@@ -77,6 +83,9 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 	var items []record
 	for _, name := range asked {
 		item, err := q.locate(ctx, r, in, name)
+		if q.deletedOwners && errors.As(err, new(missingError)) && uuid.Validate(name) == nil {
+			item, err = record{r.idKey: []byte(strconv.Quote(name))}, nil
+		}
 		if err == nil && q.destroys && len(name) < safePrefix && name != item.text(r.idKey) &&
 			!strings.EqualFold(name, item.text(r.nameKey)) {
 			err = fmt.Errorf("no %s is named %q; for %s give %d characters of its id", r.noun, name, r.label(item),
@@ -189,6 +198,7 @@ func deleteCommand(r *resource, prose string, remove func(context.Context, *requ
 	}
 	return r.command(d, func(ctx context.Context, q *request) error {
 		return q.each(ctx, r, q.args, func(item record) error {
+			q.noteDependents(ctx, r, item)
 			err := remove(ctx, q, item)
 			if err == nil {
 				q.notef("Deleted: %s.", r.label(item))

@@ -28,7 +28,8 @@ func init() {
 	register(func() *definition { return listCommand[userView](userResource, "Lists users; for administrators.") })
 	register(func() *definition { return statusCommand[userView](userResource) })
 	register(func() *definition {
-		return deleteCommand(userResource, "Deletes users; for administrators. Their instances stay.", nil)
+		return deleteCommand(userResource, "Deletes users with their key pairs; for administrators. Their instances "+
+			"stay. Their jobs need another member to run them.", nil)
 	})
 	register(func() *definition { return enableCommand(userResource, true) })
 	register(func() *definition { return enableCommand(userResource, false) })

@@ -157,7 +157,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector(), a.member.Collector())
-	registry.MustRegister(a.audit.Collector())
+	registry.MustRegister(a.audit.Collector(), a.holdMetric())
 	registry.MustRegister(a.connectionMetrics()...)
 	if a.notifications != nil {
 		registry.MustRegister(a.notifications.Collector())
@@ -192,6 +192,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			Compute:       computing,
 			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
 			Maintenance:   a.newMaintenance(computing),
+			Transport:     a.link.Transport,
 			ReadJob:       jobfile.ReadPlain,
 			Metrics:       scrape,
 			History:       &a.history,

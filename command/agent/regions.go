@@ -4,8 +4,14 @@ import (
 	"context"
 	"net"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/inventory"
 	"github.com/kilonova-cloud/kilonova/server/region"
 	"github.com/kilonova-cloud/kilonova/version"
 )
@@ -26,7 +32,7 @@ func (a *agent) newFederation() {
 	cfg := federation.Config{Name: c.Name, Region: c.Region, Version: version.Get().Version, RPCAddr: a.rpcAddr,
 		GossipBind: c.WAN.Bind, GossipAdvertise: serfAdvertise(c.WAN), Paths: map[string]string{},
 		Keystone: c.Server.Identity.Keystone.AuthURL != "", MaxAge: c.Server.MaxIdentityAge, TLS: a.tls,
-		Logger: a.logger}
+		Logger: a.logger, ProjectDeleted: a.logResources}
 	if c.Advertise.WAN != "" {
 		_, port, _ := net.SplitHostPort(a.rpcAddr)
 		cfg.RPCAddr = net.JoinHostPort(c.Advertise.WAN, port)
@@ -38,4 +44,27 @@ func (a *agent) newFederation() {
 	a.regions.Register(a.rpc, a.pool)
 	a.link = region.NewLink(a.server, a.regions, a.logger.Named("http"))
 	a.link.ServeBlobs(a.openImageData)
+}
+
+// logResources logs what a project had in this region when another region deleted it.
+func (a *agent) logResources(before state.Reader, project structs.ProjectID) {
+	for _, g := range inventory.OfProject(before, project) {
+		var ids []string
+		for _, r := range g.Resources {
+			ids = append(ids, r.ID)
+		}
+		a.logger.Named("regions").Warn("resources of a deleted project", "project", project, "kind", g.Kind,
+			"fate", g.Fate, "count", g.Count, "ids", ids)
+	}
+}
+
+func (a *agent) holdMetric() prometheus.Collector {
+	opts := prometheus.GaugeOpts{Name: "kilonova_region_held",
+		Help: "1 while this region does not follow the authoritative one, whose state went back."}
+	return prometheus.NewGaugeFunc(opts, func() float64 {
+		if regions.GetHold(a.server.Stale()) != nil {
+			return 1
+		}
+		return 0
+	})
 }

@@ -3,6 +3,7 @@ package native
 import (
 	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -20,6 +21,9 @@ func (s *service) repairRoutes() []httpapi.Route {
 			Body: imagePropertiesBody, Status: http.StatusNoContent, Handler: s.changeImageProperties},
 		{Method: http.MethodPut, Path: "/instances/{id}/volumes/{volume}/refresh", Rule: compute.RuleRepair,
 			Query: noQuery, Status: http.StatusNoContent, Handler: s.refreshVolume},
+		{Method: http.MethodDelete, Path: "/instances/{id}/protection", Query: noQuery,
+			Rule: httpapi.MemberOrAdmin("kilonova:instances:unprotect"), Status: http.StatusNoContent,
+			Handler: s.unprotect},
 	}
 }
 
@@ -37,4 +41,9 @@ func (s *service) changeImageProperties(r *httpapi.Request) (any, error) {
 func (s *service) refreshVolume(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Compute.RefreshVolume(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]),
 		structs.VolumeID(r.Vars["volume"]))
+}
+
+func (s *service) unprotect(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Compute.SetLifecycle(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]),
+		instances.NoDelete|instances.NoStop, 0)
 }

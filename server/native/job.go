@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -24,12 +25,14 @@ func (s *service) jobRoutes() []httpapi.Route {
 	routes := []httpapi.Route{
 		{Method: get, Path: "/jobs", Rule: httpapi.ReaderOrAdmin("kilonova:jobs:list"), Query: jobsQuery,
 			Handler: listJobs},
-		{Method: get, Path: "/jobs/{name}", Rule: show, Query: showQuery, Handler: s.showWithWarnings},
-		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: listQuery, Handler: listSlots},
-		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: noQuery, Handler: s.slotLog},
-		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: listQuery, Handler: listVersions},
-		{Method: get, Path: "/jobs/{name}/deployments", Rule: show, Query: listQuery, Handler: listDeployments},
-		{Method: get, Path: "/jobs/{name}/runs", Rule: show, Query: listQuery, Handler: listRuns},
+		{Method: get, Path: "/jobs/{name}", Rule: show, Query: jobQuery, Handler: inProject(s.showWithWarnings)},
+		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: partsQuery, Handler: inProject(listSlots)},
+		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: onlyParameter(projectParameter),
+			Handler: inProject(s.slotLog)},
+		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: partsQuery, Handler: inProject(listVersions)},
+		{Method: get, Path: "/jobs/{name}/deployments", Rule: show, Query: partsQuery,
+			Handler: inProject(listDeployments)},
+		{Method: get, Path: "/jobs/{name}/runs", Rule: show, Query: partsQuery, Handler: inProject(listRuns)},
 		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: runQuery, Body: jobSchema, Handler: s.runJob},
 		{Method: put, Path: "/jobs/{name}/plan", Rule: job.RulePlan, Query: jobPlanQuery, Body: jobSchema,
 			Handler: s.planJob},
@@ -39,7 +42,7 @@ func (s *service) jobRoutes() []httpapi.Route {
 		jobAction("restart", job.RuleRestart, s.restartJob),
 		jobAction("dispatch", job.RuleDispatch, s.dispatchJob),
 		{Method: http.MethodDelete, Path: "/jobs/{name}", Rule: job.RuleStop, Query: purgeQuery,
-			Status: http.StatusAccepted, Handler: s.stopJob},
+			Status: http.StatusAccepted, Handler: inProject(s.stopJob)},
 	}
 	for _, order := range []jobs.Order{jobs.Promote, jobs.Pause, jobs.Resume, jobs.Fail} {
 		routes = append(routes, httpapi.Route{Method: put, Path: "/jobs/{name}/" + string(order), Rule: job.RuleOrder,
@@ -48,6 +51,27 @@ func (s *service) jobRoutes() []httpapi.Route {
 			}})
 	}
 	return routes
+}
+
+const projectParameter = `"project": {"type": "string", "minLength": 1}`
+
+var ruleAnyJob = httpapi.Admin("kilonova:jobs:any_project")
+
+// inProject lets an administrator call a handler for the project in the query.
+func inProject(handler func(*httpapi.Request) (any, error)) func(*httpapi.Request) (any, error) {
+	return func(r *httpapi.Request) (any, error) {
+		project := structs.ProjectID(r.Query().Get("project"))
+		if project == "" || project == r.Caller.ProjectID {
+			return handler(r)
+		}
+		if err := r.Authorize(ruleAnyJob, policy.Target{ProjectID: project}); err != nil {
+			return nil, err
+		}
+		own := r.Caller.ProjectID
+		defer func() { r.Caller.ProjectID = own }() // for the audit log
+		r.Caller.ProjectID = project
+		return handler(r)
+	}
 }
 
 // jobAction returns the route below a job whose body is a T.
@@ -103,10 +127,12 @@ var (
 	jobSchema = schemaOf[api.JobSpec]()
 	jobsQuery = querySchema(paging +
 		`"project": {"type": "string"}, "all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
-	runQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+	jobQuery   = querySchema(projectParameter + ",")
+	partsQuery = querySchema(paging + projectParameter + ",")
+	runQuery   = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
 		"rollout": {"type": "string", "maxLength": 2000, "pattern": "^[0-9a-f-]{36}(@[^@]+){2,17}$"},
 		"check_index": {"type": "string", "pattern": "^(0|[0-9]+:[0-9a-f]{8})?$"}}}`)
-	purgeQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+	purgeQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {` + projectParameter + `,
 		"purge": {"type": "string", "enum": ["true", "false", ""]},
 		"volumes": {"type": "string", "enum": ["true", "false", ""]}}}`)
 	noQuery = schema.Must(`{"type": "object", "additionalProperties": false}`)

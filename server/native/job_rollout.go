@@ -23,13 +23,14 @@ func (s *service) rolloutRoutes() []httpapi.Route {
 	const path, boolean = "/jobs/{name}/rollout", `{"type": "string", "enum": ["true", "false", ""]}`
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: path, Rule: httpapi.ReaderOrAdmin("kilonova:jobs:rollout"),
-			Query: onlyParameter(`"stale": ` + boolean), Handler: showRollout},
+			Query: onlyParameter(projectParameter + `, "stale": ` + boolean), Handler: inProject(showRollout)},
 		{Method: http.MethodPut, Path: path, Rule: job.RuleRun, Query: noQuery, Body: schemaOf[api.RolloutSpec](),
 			Handler: s.runRollout},
-		{Method: http.MethodDelete, Path: path, Rule: job.RuleStop, Query: onlyParameter(`"purge": ` + boolean),
-			Status: http.StatusAccepted, Handler: func(r *httpapi.Request) (any, error) {
+		{Method: http.MethodDelete, Path: path, Rule: job.RuleStop, Status: http.StatusAccepted,
+			Query: onlyParameter(projectParameter + `, "purge": ` + boolean),
+			Handler: inProject(func(r *httpapi.Request) (any, error) {
 				return nil, s.opts.Jobs.CancelRollout(r.Context(), r.Caller, r.Vars["name"], flag(r, "purge"))
-			}}}
+			})}}
 }
 
 func (s *service) runRollout(r *httpapi.Request) (any, error) {

@@ -1,6 +1,8 @@
 package native
 
 import (
+	"strings"
+
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
@@ -39,8 +41,7 @@ var (
 		"index": {"type": "string", "pattern": "^[0-9]{1,19}$"}, "table": {"type": "string"},
 		"view": {"type": "string", "enum": ["row"]}, "every": {"type": "string"},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]}}}`)
-	forceQuery = schema.Must(
-		`{"type": "object", "additionalProperties": false, "properties": {"force": {"type": "string", "enum": ["true", "false", ""]}}}`)
+	forceQuery = flagsQuery("force")
 	joinSchema = schema.Must(
 		`{"type": "object", "additionalProperties": false, "required": ["addresses"], "properties": {
 		"addresses": {"type": "array", "minItems": 1, "maxItems": 100, "items": {"type": "string", "minLength": 1, "maxLength": 300}}}}`)
@@ -50,4 +51,13 @@ var (
 func flag(r *httpapi.Request, name string) bool {
 	q := r.Query()
 	return q.Has(name) && q.Get(name) != "false"
+}
+
+// flagsQuery returns the schema of a query that has only boolean parameters.
+func flagsQuery(names ...string) *schema.Schema {
+	var properties []string
+	for _, name := range names {
+		properties = append(properties, `"`+name+`": {"type": "string", "enum": ["true", "false", ""]}`)
+	}
+	return onlyParameter(strings.Join(properties, ", "))
 }

@@ -44,6 +44,10 @@ type Options struct {
 	Maintenance *maintenance.Service
 	// ExternalNetworks says that an external Neutron has the ports of instances.
 	ExternalNetworks bool
+	// External names the external services that replace built-in ones.
+	External []string
+	// Transport reaches another region. A cluster that stays alone needs none.
+	Transport func(region string) http.RoundTripper
 	// Version is the version of the program, for /agent/self.
 	Version string
 	// Metrics serves /metrics (promhttp.HandlerFor); nil omits the route. Requests from this
@@ -83,7 +87,8 @@ func Services(o Options) []*httpapi.Service {
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
-		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes()))
+		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
+		s.inventoryRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }
@@ -117,7 +122,7 @@ func (s *service) routes() []httpapi.Route {
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true, Audited: true},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),
-			Query: forceQuery, Handler: restoreSnapshot, Raw: true},
+			Query: restoreQuery, Handler: restoreSnapshot, Raw: true},
 
 		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: hostsQuery, Handler: listHosts},
 		{Method: get, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:show"), Query: showQuery, Handler: showHost},

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 
@@ -19,6 +21,8 @@ const snapshotUploadTimeout = 10 * time.Minute
 
 // passphraseHeader has the passphrase of a snapshot.
 const passphraseHeader = "X-Kilonova-Passphrase"
+
+var restoreQuery = flagsQuery("force", "allow_running", "allow_other_cluster", "allow_authority")
 
 func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
 	st, err := r.Core.Read(r.Context())
@@ -51,11 +55,11 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRestore(r, f); err != nil {
-		return nil, err
-	}
 	content, err := f.Open(r.Header.Get(passphraseHeader))
 	if err != nil {
+		return nil, err
+	}
+	if err := checkRestore(r, f, content); err != nil {
 		return nil, err
 	}
 	if err := r.Reauthenticate(); err != nil {
@@ -65,9 +69,9 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	return map[string]uint64{"index": index}, err
 }
 
-// checkRestore protects a cluster that is in use from a wrong file or address. A new cluster has no instances, and
-// takes any snapshot. The refusal names all that force would accept.
-func checkRestore(r *httpapi.Request, f *backup.File) error {
+// checkRestore protects a cluster that is in use from a wrong file or address. The refusal names each risk with
+// the flag that accepts it.
+func checkRestore(r *httpapi.Request, f *backup.File, content *backup.Content) error {
 	st, err := r.Core.Read(r.Context())
 	if err != nil {
 		return err
@@ -77,24 +81,41 @@ func checkRestore(r *httpapi.Request, f *backup.File) error {
 		return httpapi.Statusf(http.StatusConflict, "The snapshot is of region %.64q, and this is region %s: check the "+
 			"file and -region.", f.Region, regions.Own(st))
 	}
+	if flag(r, "force") {
+		return nil
+	}
 	var risks []string
-	if own := settings.GetClusterSettings(st).ClusterID; own != f.ClusterID {
+	if own := settings.GetClusterSettings(st).ClusterID; own != f.ClusterID && !flag(r, "allow_other_cluster") {
 		for range instances.AllInstances(st) {
 			risks = append(risks, fmt.Sprintf("The snapshot is of another cluster (%s). This one (%s) would lose all its "+
-				"instances and users: check the file and the address, or force the restore.", f.ClusterID, own))
+				"instances and users: check the file and the address, or give -allow-other-cluster.", f.ClusterID, own))
 			break
 		}
 	}
-	if f.Running > 0 {
+	if f.Running > 0 && !flag(r, "allow_running") {
 		risks = append(risks, fmt.Sprintf("The snapshot has running operations (%d). Most would fail, and their "+
-			"instances may need repair: use another snapshot, or force the restore.", f.Running))
+			"instances may need repair: use another snapshot, or give -allow-running.", f.Running))
 	}
-	if federated && regions.Followed(st) == "" {
-		risks = append(risks, "This region is authoritative. All regions would go back to the snapshot's users and "+
-			"projects, and trust regions that were removed since: promote another region first, or force the restore.")
+	if !flag(r, "allow_authority") && restoresAuthority(st, content) {
+		risks = append(risks, "This region is authoritative, and would go back to the snapshot's users, projects and "+
+			"regions. The other regions would stop following it: promote another region first, or give "+
+			"-allow-authority. A new cluster needs that flag also after a promotion.")
 	}
-	if risks == nil || flag(r, "force") {
+	if risks == nil {
 		return nil
 	}
 	return httpapi.Statusf(http.StatusConflict, "%s", strings.Join(risks, " "))
+}
+
+// restoresAuthority reports whether other regions follow the one that is restored. A new cluster knows no regions, so
+// the snapshot decides there.
+func restoresAuthority(st state.Reader, content *backup.Content) bool {
+	if len(regions.Names(st)) == 1 {
+		saved := state.NewStore()
+		if err := saved.Restore(bytes.NewReader(content.State)); err != nil {
+			return false // the restore refuses it, with the cause
+		}
+		st = saved.Snapshot()
+	}
+	return len(regions.Names(st)) > 1 && regions.Followed(st) == ""
 }

@@ -32,6 +32,8 @@ func TestSnapshot(t *testing.T) {
 	require.Equal(t, 200, put("", "admin", idle))
 	require.Equal(t, 409, put("", "admin", busy))
 	require.Nil(t, instances.GetInstance(w.core.Stale(), id))
+	require.Equal(t, 409, put("?allow_authority=true&allow_other_cluster=true", "admin", busy))
+	require.Equal(t, 200, put("?allow_running=true", "admin", busy))
 	require.Equal(t, 200, put("?force=true", "admin", busy))
 	require.NotNil(t, instances.GetInstance(w.core.Stale(), id))
 }

@@ -61,12 +61,18 @@ func Services(p Parts) []*httpapi.Service {
 	}
 	if p.Network != nil {
 		all = append(all, networkapi.Services(p.Network)...)
+	} else {
+		p.Native.External = append(p.Native.External, "Neutron")
 	}
 	if p.Image != nil {
 		all = append(all, imageapi.Services(p.Image)...)
+	} else {
+		p.Native.External = append(p.Native.External, "Glance")
 	}
 	if p.Volume != nil {
 		all = append(all, volumeapi.Services(p.Volume)...)
+	} else {
+		p.Native.External = append(p.Native.External, "Cinder")
 	}
 	all = append(all, ec2.Services(p.EC2)...)
 	all = append(all, s3api.Services(p.S3)...)

@@ -16,6 +16,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/owners"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"

@@ -1,6 +1,7 @@
 package ec2s
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -57,3 +58,10 @@ var TokenUse = fsm.RegisterOnce(502, "ec2-client-token", func(tx *state.Txn, t *
 	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatAWS)
+
+// DropClientTokens removes the client tokens of a project.
+func DropClientTokens(tx *state.Txn, p structs.ProjectID) {
+	for _, t := range slices.Collect(tokenTable.Scan(tx, "id", string(p))) {
+		tokenTable.Delete(tx, t.id()...)
+	}
+}

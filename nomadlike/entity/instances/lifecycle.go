@@ -6,14 +6,15 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Lifecycle is a set of rules for the end of an instance. They hold in every API, and for administrators.
+// Lifecycle is a set of rules for the end of an instance. They hold in every API, and for administrators
+// while the project is enabled.
 type Lifecycle uint8
 
 // The rules of a Lifecycle.
 const (
-	// NoDelete refuses to delete the instance.
+	// NoDelete refuses to delete and rebuild the instance.
 	NoDelete Lifecycle = 1 << iota
-	// NoStop refuses to stop, pause, suspend, shelve and delete the instance. Its guest can still shut down.
+	// NoStop refuses to stop, pause, suspend, shelve, rebuild and delete the instance. Its guest can still shut down.
 	NoStop
 	// LeavesNothing deletes the instance if its build fails, and retires the volumes that go with the instance
 	// but have snapshots.
@@ -47,7 +48,7 @@ const reasonProtected = "protected"
 // Protected is the error for an operation that a Lifecycle refuses. attribute is EC2's name of the rule.
 func Protected(kind OperationKind, attribute string) error {
 	err := structs.Errorf(structs.KindConflict, "Cannot '%s' a protected instance. Set its attribute '%s' to false "+
-		"in the EC2 API, and try again.", kind, attribute)
+		"in the EC2 API, or run `kilonova instance unprotect`, and try again.", kind, attribute)
 	err.Reason = reasonProtected
 	return err
 }

@@ -61,6 +61,44 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 	if u := usageTable.Get(tx, string(id)); u == nil || !u.Deleted || identities.GetProject(tx, id) != nil {
 		return
 	}
+	dropUnused(tx, id)
+}
+
+// PurgeProject removes the resources of a project that no instance and no other project uses. That
+// includes the ports that an administrator has bound to a host.
+func PurgeProject(tx *state.Txn, id structs.ProjectID) {
+	if usageTable.Get(tx, string(id)) == nil {
+		return
+	}
+	for _, v := range slices.Collect(ProjectTrunks(tx, id)) {
+		if !GetPort(tx, v.PortID).OfInstance {
+			deleteTrunk(tx, v, v.UpdatedAt)
+		}
+	}
+	for _, p := range slices.Collect(ProjectPorts(tx, id)) {
+		if !p.OfInstance && !p.Managed() && p.TrunkID == "" {
+			deletePort(tx, p)
+		}
+	}
+	handOverRules(tx, id)
+	dropUnused(tx, id)
+}
+
+// handOverRules gives the rules that a project has in the security groups of others to their owners. Administrators
+// make such rules, and instances may depend on them.
+func handOverRules(tx *state.Txn, id structs.ProjectID) {
+	for _, old := range slices.Collect(ProjectSecurityGroupRules(tx, id)) {
+		rule := *old
+		rule.ProjectID = GetSecurityGroup(tx, rule.GroupID).ProjectID
+		if rule.ProjectID != id {
+			ruleTable.Put(tx, &rule)
+			addUsage(tx, id, QuotaRule, -1)
+			addUsage(tx, rule.ProjectID, QuotaRule, 1)
+		}
+	}
+}
+
+func dropUnused(tx *state.Txn, id structs.ProjectID) {
 	dropTrunks(tx, id)
 	for _, p := range slices.Collect(ProjectPorts(tx, id)) {
 		if !p.inUse() {

@@ -3,8 +3,10 @@ package commands
 import (
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -64,15 +66,21 @@ var errNotStopped = structs.Errorf(structs.KindConflict, "The instance is not in
 
 // checkLifecycle refuses an operation against which an instance is protected, and a resize that would confirm
 // itself under a running guest.
-func checkLifecycle(ins *instances.Instance, op *instances.Operation) error {
+func checkLifecycle(tx *state.Txn, ins *instances.Instance, r *instances.OperationCreateRequest) error {
+	op := &r.Operation
+	rules := protectionAgainst(tx, ins, r)
 	switch op.Kind {
-	case instances.OpDelete, instances.OpSoftDelete:
-		if ins.Lifecycle.Has(instances.NoDelete) {
-			return instances.Protected(instances.OpDelete, "disableApiTermination")
+	case instances.OpDelete, instances.OpSoftDelete, instances.OpRebuild:
+		if rules.Has(instances.NoDelete) {
+			refused := op.Kind
+			if refused == instances.OpSoftDelete {
+				refused = instances.OpDelete
+			}
+			return instances.Protected(refused, "disableApiTermination")
 		}
 		fallthrough
 	case instances.OpStop, instances.OpPause, instances.OpSuspend, instances.OpShelve:
-		if ins.Lifecycle.Has(instances.NoStop) {
+		if rules.Has(instances.NoStop) {
 			return instances.Protected(op.Kind, "disableApiStop")
 		}
 	}
@@ -80,6 +88,23 @@ func checkLifecycle(ins *instances.Instance, op *instances.Operation) error {
 		return errNotStopped
 	}
 	return nil
+}
+
+// protectionAgainst returns the rules of an instance that hold for a request. None holds against an administrator
+// once the project is disabled or deleted, because no member can lift them then.
+func protectionAgainst(tx *state.Txn, ins *instances.Instance,
+	r *instances.OperationCreateRequest) instances.Lifecycle {
+	if !settings.Reached(tx, fsm.FormatOwners) {
+		if r.Operation.Kind == instances.OpRebuild {
+			return 0
+		}
+		return ins.Lifecycle
+	}
+	project := identities.GetProject(tx, ins.ProjectID)
+	if r.Admin && (project == nil || !project.Enabled) {
+		return 0
+	}
+	return ins.Lifecycle
 }
 
 // followLifecycle begins the operation that follows the end of op without a request: the confirmation of a

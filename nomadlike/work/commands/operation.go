@@ -52,7 +52,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if ins.Locked && !r.Admin && !t.Allow.NoLock {
 		return "", locked(ins)
 	}
-	if err := checkLifecycle(ins, &r.Operation); err != nil {
+	if err := checkLifecycle(tx, ins, r); err != nil {
 		return "", err
 	}
 	if t.Deletes {

@@ -627,6 +627,42 @@ export interface Refusal {
   example?: string;
 }
 
+/** Inventory lists what a project or user owns, or what uses a resource. */
+export interface Inventory {
+  groups: ResourceGroup[];
+  /** Failures has the regions that have not answered, or have refused. Groups lacks their resources. */
+  failures?: RegionFailure[];
+  /** External names the external services of the regions. Their resources are neither listed nor purged. */
+  external?: string[];
+}
+
+/** ResourceGroup has the resources of one kind in one region. */
+export interface ResourceGroup {
+  region: string;
+  /** instance, job, floating-ip, ... */
+  kind: string;
+  /** Fate says what happens to them when their owner is deleted without a purge. It is "" in a list of uses. */
+  fate?: string;
+  count: number;
+  /** at most the first 100 */
+  resources: Resource[];
+}
+
+/** Resource is an item of a ResourceGroup. */
+export interface Resource {
+  id: string;
+  name?: string;
+  project_id?: string;
+  /** Reason says why a purge could not remove it. */
+  reason?: string;
+}
+
+/** RegionFailure says why an Inventory lacks a region. */
+export interface RegionFailure {
+  region: string;
+  reason: string;
+}
+
 /** Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events have
  * only the fields up to UpdatedAt. */
 export interface Job {
@@ -1421,9 +1457,11 @@ export interface Region {
   lag_ms: number;
   /** CACertificates has the region's CAs in PEM. They verify its URL unless the operator has other certificates. */
   ca_certificates: string;
-  /** Reason says why it is down, and Servers has their RPC addresses. Both are for administrators. */
+  /** Reason says why it is down or held, and Servers has their RPC addresses. Both are for administrators. */
   reason?: string;
   servers?: string[];
+  /** Held is set while it does not follow the authoritative region, whose state went back. */
+  held?: boolean;
 }
 
 /** RegionTokenRequest describes a new token for a region. */
@@ -1643,6 +1681,8 @@ export interface VPN {
   /** the prefix of their addresses */
   clients: string;
   created_at: string;
+  /** why it is invalid */
+  reason?: string;
 }
 
 /** VPNRequest describes a VPN. Every field has a default. */

@@ -82,7 +82,11 @@ test("the list is filtered, sorted, chosen from and acted on by keyboard", async
   await grid.focus();
   await keys("End", "x", "ArrowUp", "x", ".");
   await expect(page.getByRole("button", { name: "Stop" })).toBeFocused();
-  await keys("Enter", "/");
+  await keys("Enter");
+  await expect(page.getByRole("dialog")).toContainText("Stop 2 instances?");
+  await keys("Tab", "Enter");
+  await expect(page.getByRole("dialog")).toBeHidden();
+  await keys("/");
   await page.keyboard.type("state:stopped web");
   await expect(page).toHaveURL(/q=state%3Astopped\+web/);
   await expect(grid.getByRole("link")).toHaveText(["web-299", "web-300"]);

@@ -1,4 +1,5 @@
 // The user's public ssh keys.
+
 import { type Change, operands, perform } from "../api/change";
 import { compute, keypairs } from "../api/openstack";
 import { deletion, post } from "../api/rest";
@@ -6,6 +7,7 @@ import { useLoad } from "../live/load";
 import { Button } from "../widgets/button";
 import { ask, askDelete } from "../widgets/dialog";
 import { Input, type Values } from "../widgets/field";
+import { Uses } from "../widgets/inventory";
 import { Await, Empty, Page } from "../widgets/page";
 import { Filter, Table } from "../widgets/table";
 import { TextOrFile } from "../widgets/textfile";
@@ -58,7 +60,12 @@ const add = () =>
   });
 
 const remove = (name: string) =>
-  askDelete(`the key ${name}`, deletion(path, name, "keypair"), "Instances that have the key keep it.");
+  askDelete(
+    `the key ${name}`,
+    deletion(path, name, "keypair"),
+    "Instances that have the key keep it.",
+    <Uses kind="keypair" id={name} />,
+  );
 
 export default function Keys() {
   const loaded = useLoad(keypairs);

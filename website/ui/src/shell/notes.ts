@@ -9,6 +9,8 @@ export interface Note {
   tone: Tone;
   text: string;
   link?: { text: string; href: string };
+  /** Ends the part of the work that has not begun. */
+  cancel?: () => void;
   /** The work fails if the session's token is revoked. */
   needsSession?: boolean;
 }
@@ -27,7 +29,7 @@ export function post(note: Note) {
   const known = notes.value.some(({ id }) => id === note.id);
   notes.value = known
     ? notes.value.map((old) => (old.id === note.id ? note : old))
-    : [note, ...notes.value.slice(0, maxNotes)];
+    : [note, ...notes.value.filter((old, i) => i < maxNotes || old.cancel)];
   if (note.tone !== "bad" && note.tone !== "busy") setTimeout(() => dismiss(note), briefly);
 }
 

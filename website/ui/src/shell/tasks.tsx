@@ -9,7 +9,7 @@ import { instances } from "../live/rows";
 import { href } from "../router";
 import { Button } from "../widgets/button";
 import { State } from "../widgets/state";
-import { dismiss, notes, post } from "./notes";
+import { dismiss, type Note, notes, post } from "./notes";
 
 /** The names of instances with running operations, which outlast a delete. */
 const names = new Map<string, string>();
@@ -40,6 +40,8 @@ async function readRunning() {
 
 const shown = 3;
 
+const urgency = ({ cancel, tone }: Note) => (cancel ? 2 : Number(tone === "bad"));
+
 export function Tasks() {
   useEffect(
     () =>
@@ -54,7 +56,7 @@ export function Tasks() {
       }),
     [],
   );
-  const all = notes.value.toSorted((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
+  const all = notes.value.toSorted((a, b) => urgency(b) - urgency(a));
   return (
     <footer class="tasks">
       <ul aria-label="Tasks" aria-live="polite">
@@ -64,6 +66,11 @@ export function Tasks() {
               {task.text}
             </State>
             {task.link && <a href={task.link.href}>{task.link.text}</a>}
+            {task.cancel && (
+              <Button look="quiet" onClick={task.cancel}>
+                Cancel the rest
+              </Button>
+            )}
             {task.tone === "bad" && (
               <Button look="quiet" label={`Dismiss ${task.text}`} onClick={() => dismiss(task)}>
                 Dismiss

@@ -75,6 +75,8 @@ export interface Question {
   danger?: boolean;
   /** Fields and text. A function gets the present values. */
   body?: ComponentChildren | ((values: Values) => ComponentChildren);
+  /** Follows the body of a deletion: what uses the item, or what it owns. */
+  dependents?: ComponentChildren;
   /** Must be typed to confirm; for many things at once, or a host. */
   confirm?: string;
   /** Is also called with incomplete values, for "Copy as". */
@@ -88,7 +90,7 @@ export interface Question {
 /** Opens a form for a change. After an error it stays open, with what was typed. */
 export const ask = (question: Question) => show(question.title, <Form {...question} />);
 
-function Form({ verb, danger, body, confirm, change, run = perform, done }: Question) {
+function Form({ verb, danger, body, dependents, confirm, change, run = perform, done }: Question) {
   const ref = useRef<HTMLFormElement>(null);
   const [values, setValues] = useState(new Values());
   const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({});
@@ -110,6 +112,7 @@ function Form({ verb, danger, body, confirm, change, run = perform, done }: Ques
   return (
     <form ref={ref} onSubmit={submit} onInput={() => setValues(read())}>
       {typeof body === "function" ? body(values) : body}
+      {dependents}
       {confirm && (
         <label class="field">
           <span>
@@ -131,5 +134,17 @@ function Form({ verb, danger, body, confirm, change, run = perform, done }: Ques
 }
 
 /** Asks before something is deleted. consequence says what goes with it. */
-export const askDelete = (what: string, change: Change, consequence = "This cannot be undone.") =>
-  ask({ title: `Delete ${what}?`, verb: "Delete", danger: true, body: <p>{consequence}</p>, change: () => change });
+export const askDelete = (
+  what: string,
+  change: Change,
+  consequence = "This cannot be undone.",
+  dependents?: ComponentChildren,
+) =>
+  ask({
+    title: `Delete ${what}?`,
+    verb: "Delete",
+    danger: true,
+    body: <p>{consequence}</p>,
+    dependents,
+    change: () => change,
+  });

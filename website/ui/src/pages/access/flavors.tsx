@@ -7,6 +7,7 @@ import { useLoad } from "../../live/load";
 import { Button } from "../../widgets/button";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, linesOf, pairsOf, TextArea, type Values } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { Table } from "../../widgets/table";
 import { ruleOf } from "../instances/actions";
@@ -73,7 +74,12 @@ export const CreateFlavor = () => (
 );
 
 const remove = ({ id, name }: Flavor) =>
-  askDelete(`the flavor ${name}`, deletion(path, id, "flavor"), "Its instances keep their size.");
+  askDelete(
+    `the flavor ${name}`,
+    deletion(path, id, "flavor"),
+    "Its instances keep their size.",
+    <Uses kind="flavor" id={id} />,
+  );
 
 export const Flavors = () => (
   <Await {...useLoad(() => list<Flavor>(`${path}/detail?is_public=None&sort_key=memory_mb`, "flavors"))}>

@@ -1,12 +1,13 @@
-import { get, query } from "../../api/http";
-import { me, type Named, projectId } from "../../api/session";
+import { get } from "../../api/http";
+import { type Named, projectId } from "../../api/session";
+import type { Inventory } from "../../api/types";
 import { counted } from "../../format";
 import { useLoad } from "../../live/load";
-import { readRows } from "../../live/rows";
 import { go, href } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
 import { Input } from "../../widgets/field";
+import { Resources } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
@@ -32,26 +33,22 @@ export const CreateProject = () => (
   </Button>
 );
 
-const maxVolumes = 100;
-
-/** Returns what would outlast a project: "2 instances", "1 volume". */
-async function leftIn(project: string): Promise<string[]> {
-  const { total } = await readRows("instances", { project, limit: 1 });
-  const path = `/v1/volumes${query({ project, limit: maxVolumes })}`;
-  const volumes = me().services.volume ? (await get<{ volumes: unknown[] }>(path)).volumes.length : 0;
-  return [
-    ...(total > 0 ? [counted(total, "instance")] : []),
-    ...(volumes > 0 ? [(volumes === maxVolumes ? "at least " : "") + counted(volumes, "volume")] : []),
-  ];
-}
+/** Returns the data that would outlast a project in all regions: "2 instances", "1 volume". */
+const leftIn = ({ groups }: Inventory) =>
+  ["instance", "volume", "object"].flatMap((kind) => {
+    const total = groups.filter((group) => group.kind === kind).reduce((sum, group) => sum + group.count, 0);
+    return total > 0 ? [counted(total, kind)] : [];
+  });
 
 async function remove({ id, name }: Item) {
-  const left = await leftIn(id);
+  const inventory = await get<Inventory>(`/v1/projects/${encodeURIComponent(id)}/resources`);
+  const left = leftIn(inventory);
+  const risky = left.length > 0 || inventory.failures !== undefined;
   ask({
     title: `Delete the project ${name}?`,
     verb: "Delete",
     danger: true,
-    confirm: left.length > 0 ? name : undefined,
+    confirm: risky ? name : undefined,
     body: (
       <>
         <p>
@@ -61,12 +58,13 @@ async function remove({ id, name }: Item) {
         {left.length > 0 && (
           <p class="notice warn">
             <strong>It still has {left.join(" and ")}.</strong> They stay without a project, and instances keep running
-            without routers and floating IPs. Delete them first.
+            without routers and floating IPs. To delete them too, run <code>kilonova project delete -purge {id}</code>.
           </p>
         )}
       </>
     ),
-    change: () => deletion("project", id, left.length > 0),
+    dependents: <Resources heading="The project has" inventory={inventory} />,
+    change: () => deletion("project", id, risky),
     done: () => go(href("access", "projects")),
   });
 }

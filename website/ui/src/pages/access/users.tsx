@@ -1,4 +1,5 @@
 // A request with a password is sent by a change's follow, which "Copy as" never shows. The commands ask for it.
+
 import { type Change, operands, option, perform } from "../../api/change";
 import { send } from "../../api/http";
 import { orDelete } from "../../api/rest";
@@ -7,6 +8,7 @@ import { useLoad } from "../../live/load";
 import { Button } from "../../widgets/button";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
+import { OfUser } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
@@ -86,7 +88,8 @@ function Actions({ user }: { user: Item }) {
   const { id, name, enabled } = user;
   const off = id === me().user.id && "You are logged in as this user.";
   const verb = enabled ? "Disable" : "Enable";
-  const remove = () => askDelete(`the user ${name}`, deletion("user", id), "The user's instances stay.");
+  const remove = () =>
+    askDelete(`the user ${name}`, deletion("user", id), "The user's instances stay.", <OfUser id={id} />);
   return (
     <>
       <Button rule="identity:update_user" label={`Password of ${name}`} onClick={() => setPassword(user)}>

@@ -5,6 +5,7 @@ import { deletion, orDelete, post } from "../../api/rest";
 import { forbidden } from "../../api/session";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { formatOf, formatOfName, formats } from "./format";
 import { upload } from "./upload";
 
@@ -166,4 +167,5 @@ export const askRemove = ({ id, name }: Image) =>
     `the image ${name || id}`,
     deletion(path, id, "image"),
     "Its data is lost. Instances that were made from it keep running.",
+    <Uses kind="image" id={id} />,
   );

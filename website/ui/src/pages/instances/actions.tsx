@@ -1,16 +1,19 @@
 // What can be done to instances, one or many.
+
 import { type Change, combine, perform, type Words } from "../../api/change";
 import { compute } from "../../api/openstack";
 import { me } from "../../api/session";
 import type { InstanceRow } from "../../api/types";
 import { count, counted } from "../../format";
-import { report } from "../../shell/notes";
+import { dismiss, type Note, post, report } from "../../shell/notes";
 import { Button } from "../../widgets/button";
 import { CopyAs } from "../../widgets/copy";
-import { ask, tell } from "../../widgets/dialog";
+import { ask, closeDialog, tell } from "../../widgets/dialog";
+import { Uses } from "../../widgets/inventory";
 import { messageOf } from "../../widgets/page";
+import { Reach } from "./reach";
 
-export type Target = Pick<InstanceRow, "id" | "name" | "state" | "locked">;
+export type Target = Pick<InstanceRow, "id" | "name" | "project_id" | "state" | "locked">;
 
 export interface Action {
   name: string;
@@ -20,6 +23,8 @@ export interface Action {
   change: (target: Target) => Change;
   /** Makes it ask first, with this sentence. */
   warning?: string;
+  /** Interrupts no guest, so it does not ask even for several. */
+  harmless?: boolean;
 }
 
 export const ruleOf = (name: string) => `os_compute_api:${name}`;
@@ -47,7 +52,9 @@ function plain(name: string, rule: string, applies: Action["applies"], key = nam
   return { name, rule, applies, change: ({ id }) => act(id, { [key]: null }, [verb], [verb]) };
 }
 
-export const start = plain("Start", "servers:start", from("stopped"), "os-start");
+const harmless = (action: Action): Action => ({ ...action, harmless: true });
+
+export const start = harmless(plain("Start", "servers:start", from("stopped"), "os-start"));
 export const stop = plain("Stop", "servers:stop", from("active", "error", "rescued"), "os-stop");
 
 export const reboot: Action = {
@@ -94,7 +101,7 @@ const resized = (verb: string): Action => ({
   },
 });
 
-export const common = [start, stop, reboot, resized("Confirm"), resized("Revert")];
+export const common = [start, stop, reboot, harmless(resized("Confirm")), resized("Revert")];
 
 export const others: Action[] = [
   {
@@ -104,30 +111,34 @@ export const others: Action[] = [
     change: ({ id }) => act(id, { reboot: { type: "HARD" } }, ["reboot", "-hard"], ["reboot", "--hard"]),
   },
   plain("Pause", "os-pause-server:pause", from("active")),
-  plain("Unpause", "os-pause-server:unpause", from("paused")),
+  harmless(plain("Unpause", "os-pause-server:unpause", from("paused"))),
   plain("Suspend", "os-suspend-server:suspend", from("active")),
-  plain("Resume", "os-suspend-server:resume", from("suspended")),
+  harmless(plain("Resume", "os-suspend-server:resume", from("suspended"))),
   plain("Shelve", "os-shelve:shelve", from("active", "stopped", "paused", "suspended")),
-  plain("Unshelve", "os-shelve:unshelve", from("shelved", "shelved_offloaded")),
+  harmless(plain("Unshelve", "os-shelve:unshelve", from("shelved", "shelved_offloaded"))),
   plain("Rescue", "os-rescue", from("active", "stopped", "error")),
   plain("Unrescue", "os-unrescue", from("rescued")),
-  plain("Restore", "os-deferred-delete:restore", from("soft-delete")),
-  plain("Lock", "os-lock-server:lock", ({ locked }) => !locked),
-  plain("Unlock", "os-lock-server:unlock", ({ locked }) => locked),
+  harmless(plain("Restore", "os-deferred-delete:restore", from("soft-delete"))),
+  harmless(plain("Lock", "os-lock-server:lock", ({ locked }) => !locked)),
+  harmless(plain("Unlock", "os-lock-server:unlock", ({ locked }) => locked)),
   move,
 ];
 
 /** Requests at a time. The browser has six connections, and the stream needs one. */
 const parallel = 4;
-/** From this number on, a deletion must be confirmed by typing it. */
+/** From this number on, an action that asks must be confirmed by typing it. */
 const many = 5;
 /** The most instances in the text of "Copy as". */
 const maxCopied = 1000;
 
-/** Goes on after a failure, and reports the first. */
+/** Goes on after a failure, and reports the first. The user can cancel the requests that are not sent yet. */
 async function applyToAll(action: Action, targets: Target[]): Promise<unknown[]> {
   const waiting = targets.toReversed();
   const failures: string[] = [];
+  const cancel = () => report(`${action.name} cancelled for ${counted(waiting.splice(0).length, "instance")}.`, "off");
+  const text = `${action.name} ${counted(targets.length, "instance")}`;
+  const note: Note = { id: `${text} ${Date.now()}`, tone: "busy", text, cancel };
+  post(note);
   const work = async () => {
     for (let target = waiting.pop(); target; target = waiting.pop()) {
       const { name } = target;
@@ -135,6 +146,7 @@ async function applyToAll(action: Action, targets: Target[]): Promise<unknown[]>
     }
   };
   await Promise.all(Array.from({ length: parallel }, work));
+  dismiss(note);
   if (failures.length > 0)
     report(`${action.name} failed for ${count(failures.length)} of ${count(targets.length)}. ${failures[0]}`);
   return [];
@@ -145,8 +157,12 @@ const copied = (action: Action, targets: Target[]) =>
 
 function begin(action: Action, targets: Target[], done?: () => void) {
   const [only] = targets.length === 1 ? targets : [];
-  const run = () => (only ? perform(action.change(only)) : applyToAll(action, targets));
-  if (!action.warning) return run();
+  const run = () => {
+    if (only) return perform(action.change(only));
+    closeDialog(); // it would cover the button that cancels the rest
+    return applyToAll(action, targets);
+  };
+  if (action.harmless || (only && !action.warning)) return run();
   const names = targets.slice(0, 2 * many).map(({ name }) => name);
   return ask({
     title: `${action.name} ${only?.name ?? counted(targets.length, "instance")}?`,
@@ -156,9 +172,10 @@ function begin(action: Action, targets: Target[], done?: () => void) {
     body: (
       <>
         {!only && <p>{names.join(", ") + (targets.length > names.length ? ", …" : "")}</p>}
-        <p>{action.warning}</p>
+        <p>{action.warning ?? "This interrupts their guests."}</p>
       </>
     ),
+    dependents: only ? <Uses kind="instance" id={only.id} /> : <Reach targets={targets} />,
     change: () => copied(action, targets),
     run,
     done,

@@ -127,7 +127,7 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
     );
   }
   const { name, vm_state: state, task_state: task, progress, locked, host } = instance;
-  const targets = [{ id, name, state, locked }];
+  const targets = [{ id, name, project_id: instance.project_id, state, locked }];
   const { network, volume } = me().services; // the page cannot read an external Neutron or Cinder
   const views = Object.entries(tabs).filter(
     ([, view]) => (view !== Interfaces || network) && (view !== Disks || volume),

@@ -1,4 +1,4 @@
-import type { Change, Words } from "../../api/change";
+import { type Change, option, type Words } from "../../api/change";
 import { get, query } from "../../api/http";
 import { put } from "../../api/rest";
 import type { Job, JobGroup, SlotLog } from "../../api/types";
@@ -6,7 +6,7 @@ import { go, href } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask, closeDialog, show } from "../../widgets/dialog";
 import { Check, Input, linesOf, pairsOf, TextArea } from "../../widgets/field";
-import { jobPath } from "./parts";
+import { jobPath, otherProject } from "./parts";
 
 /** An action below a job, which has the same name as its command. words follow that name. */
 const action = (name: string, verb: string, body: unknown, words: Words): Change => ({
@@ -91,7 +91,9 @@ export const askDispatch = ({ name }: Job) =>
     },
   });
 
-export function askStop({ name }: Job) {
+export function askStop(job: Job) {
+  const { name } = job;
+  const project = otherProject(job);
   let purge = false;
   ask({
     title: `Stop ${name}?`,
@@ -108,16 +110,18 @@ export function askStop({ name }: Job) {
       purge = values.checked("purge");
       const volumes = purge && values.checked("volumes");
       return {
-        requests: [{ method: "DELETE", path: jobPath(name) + query({ purge, volumes }) }],
-        kilonova: [["job", "stop", purge && "-purge", volumes && "-volumes", name]],
+        requests: [{ method: "DELETE", path: jobPath(name) + query({ project, purge, volumes }) }],
+        kilonova: [["job", "stop", option("-project", project), purge && "-purge", volumes && "-volumes", name]],
       };
     },
     done: () => purge && go(href("jobs")),
   });
 }
 
-export async function showLog({ name }: Job, slot: string) {
-  const { output } = await get<SlotLog>(`${jobPath(name)}/slots/${slot}/log`);
+export async function showLog(job: Job, slot: string) {
+  const { output } = await get<SlotLog>(
+    `${jobPath(job.name)}/slots/${slot}/log${query({ project: otherProject(job) })}`,
+  );
   show(
     `Console of ${slot}`,
     <>

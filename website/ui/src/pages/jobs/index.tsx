@@ -1,20 +1,35 @@
-import { list } from "../../api/http";
+import { list, query } from "../../api/http";
+import { me } from "../../api/session";
 import type { Job } from "../../api/types";
 import { age } from "../../format";
 import { useLoad } from "../../live/load";
-import { go, href } from "../../router";
+import { go, href, parameter, setParameter } from "../../router";
 import { Button } from "../../widgets/button";
 import { Await, Empty, Page } from "../../widgets/page";
 import { Filter, Table } from "../../widgets/table";
+import { nameOf } from "../operations/recent";
 import { JobFile } from "./file";
 import { JobPage } from "./job";
-import { fileHref, filePage, JobState, tables } from "./parts";
+import { fileHref, filePage, JobState, otherProject, tables } from "./parts";
 
 function JobList() {
-  const loaded = useLoad(() => list<Job>("/v1/jobs", "jobs"), tables);
+  const everywhere = me().admin && parameter("projects") === "all";
+  const loaded = useLoad(() => list<Job>(`/v1/jobs${query({ all_projects: everywhere })}`, "jobs"), tables, [
+    everywhere,
+  ]);
   const tools = (
     <>
       <Filter />
+      {me().admin && (
+        <label class="check">
+          <input
+            type="checkbox"
+            checked={everywhere}
+            onChange={() => setParameter("projects", everywhere ? "" : "all")}
+          />{" "}
+          All projects
+        </label>
+      )}
       <Button look="primary" rule="kilonova:jobs:run" onClick={() => go(fileHref)}>
         Run a job file
       </Button>
@@ -27,7 +42,7 @@ function JobList() {
           <Table
             label="Jobs"
             rows={jobs}
-            keyOf={({ name }) => name}
+            keyOf={({ project_id, name }) => `${project_id}/${name}`}
             search={({ name, status, type }) => [name, status, type]}
             empty={
               <Empty
@@ -36,7 +51,8 @@ function JobList() {
               />
             }
             columns={{
-              Name: ({ name }) => <a href={href("jobs", name)}>{name}</a>,
+              Name: (job) => <a href={href("jobs", job.name) + query({ project: otherProject(job) })}>{job.name}</a>,
+              ...(everywhere && { Project: ({ project_id }: Job) => nameOf("project", project_id) || project_id }),
               State: ({ status }) => <JobState is={status} />,
               Type: ({ type }) => type,
               Slots: ({ slots }) =>
@@ -56,5 +72,6 @@ function JobList() {
 
 export default function JobPages({ path: [name, tab = "slots"] }: { path: string[] }) {
   if (name === filePage) return <JobFile />;
-  return name ? <JobPage key={name} name={name} tab={tab} /> : <JobList />;
+  const project = parameter("project");
+  return name ? <JobPage key={`${project}/${name}`} project={project} name={name} tab={tab} /> : <JobList />;
 }

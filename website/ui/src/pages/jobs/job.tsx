@@ -9,15 +9,15 @@ import { Button, Menu } from "../../widgets/button";
 import { Await, Card, Empty, Failure, Page, Tabs } from "../../widgets/page";
 import { Table } from "../../widgets/table";
 import { askDispatch, askOrder, askRestart, askRevert, askScale, askStop, type Order, showLog } from "./actions";
-import { Differences, fileHref, JobState, jobPath, tables } from "./parts";
+import { Differences, fileHref, JobState, jobPath, otherProject, readOnly, tables } from "./parts";
 
 type Props = { job: Job };
 
 const about = (name: string) => (event: Event) =>
   tables.includes(event.table) && (event.entity.job ?? event.entity.name) === name;
 
-const useParts = <T,>({ name }: Job, part: string) =>
-  useLoad(() => list<T>(`${jobPath(name)}/${part}`, part), about(name));
+const useParts = <T,>(job: Job, part: string) =>
+  useLoad(() => list<T>(`${jobPath(job.name)}/${part}${query({ project: otherProject(job) })}`, part), about(job.name));
 
 const ordersIn: Record<string, Order[]> = {
   running: ["Pause", "Fail"],
@@ -52,6 +52,7 @@ function Progress({ job }: Props) {
             key={order}
             look={order === "Promote" || order === "Resume" ? "primary" : undefined}
             rule="kilonova:jobs:deployment"
+            off={readOnly(job)}
             onClick={() => askOrder(job, order)}
           >
             {order}
@@ -69,7 +70,12 @@ const Groups = ({ job }: Props) => (
         key={group.name}
         title={`Group ${group.name}`}
         tools={
-          <Button rule="kilonova:jobs:scale" label={`Scale ${group.name}`} onClick={() => askScale(job, group)}>
+          <Button
+            rule="kilonova:jobs:scale"
+            off={readOnly(job)}
+            label={`Scale ${group.name}`}
+            onClick={() => askScale(job, group)}
+          >
             Scale
           </Button>
         }
@@ -130,7 +136,7 @@ function Slots({ job }: Props) {
                     Log
                   </Button>
                   {job.type !== "batch" && (
-                    <Button rule="kilonova:jobs:restart" onClick={() => askRestart(job, name)}>
+                    <Button rule="kilonova:jobs:restart" off={readOnly(job)} onClick={() => askRestart(job, name)}>
                       Restart…
                     </Button>
                   )}
@@ -177,6 +183,7 @@ function Versions({ job }: Props) {
               (version !== job.version || job.goal === "stopped") && (
                 <Button
                   rule="kilonova:jobs:revert"
+                  off={readOnly(job)}
                   label={`Revert to version ${version}`}
                   onClick={() => askRevert(job, version)}
                 >
@@ -214,8 +221,8 @@ const Runs = ({ job }: Props) => (
   </Await>
 );
 
-export function JobPage({ name, tab }: { name: string; tab: string }) {
-  const { data: job, error } = useLoad(() => get<Job>(jobPath(name)), about(name));
+export function JobPage({ name, project, tab }: { name: string; project: string; tab: string }) {
+  const { data: job, error } = useLoad(() => get<Job>(jobPath(name) + query({ project })), about(name));
   if (error instanceof ApiError && error.status === 404) {
     return (
       <Page title={name}>
@@ -235,7 +242,7 @@ export function JobPage({ name, tab }: { name: string; tab: string }) {
   const batch = job.type === "batch";
   const tabs = { Slots, ...(batch && { Runs }), Versions };
   const View = Object.entries(tabs).find(([title]) => title.toLowerCase() === tab)?.[1] ?? Slots;
-  const stopped = job.goal !== "running" && "The job is stopped. Run its file again.";
+  const stopped = readOnly(job) || (job.goal !== "running" && "The job is stopped. Run its file again.");
   const tools = (
     <>
       {batch ? (
@@ -250,7 +257,7 @@ export function JobPage({ name, tab }: { name: string; tab: string }) {
       <Button rule="kilonova:jobs:stop" onClick={() => askStop(job)}>
         Stop
       </Button>
-      <Button rule="kilonova:jobs:run" onClick={() => go(fileHref + query({ job: name }))}>
+      <Button rule="kilonova:jobs:run" off={readOnly(job)} onClick={() => go(fileHref + query({ job: name }))}>
         Run a new version
       </Button>
     </>
@@ -275,7 +282,9 @@ export function JobPage({ name, tab }: { name: string; tab: string }) {
       <Progress job={job} />
       <Tabs
         current={tab}
-        links={Object.fromEntries(Object.keys(tabs).map((title) => [title, href("jobs", name, title.toLowerCase())]))}
+        links={Object.fromEntries(
+          Object.keys(tabs).map((title) => [title, href("jobs", name, title.toLowerCase()) + query({ project })]),
+        )}
       />
       <View job={job} />
     </Page>

@@ -1,9 +1,16 @@
 // What the pages of jobs share.
-import type { JobChange } from "../../api/types";
+import { projectId } from "../../api/session";
+import type { Job, JobChange } from "../../api/types";
 import { href } from "../../router";
 import { State, type Tone } from "../../widgets/state";
 
 export const jobPath = (name: string) => `/v1/jobs/${encodeURIComponent(name)}`;
+
+/** The project of a job if that is not the session's, for the parameter with which administrators see and stop it. */
+export const otherProject = (job: Job) => (job.project_id === projectId() ? undefined : job.project_id);
+
+/** Why the buttons that change a job are off, if they are. */
+export const readOnly = (job: Job) => otherProject(job) && "Only members of the job's project can do this.";
 
 /** The last part of the path of the page for a file. No job can have this name. */
 export const filePage = "_file";

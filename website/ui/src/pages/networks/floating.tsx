@@ -16,6 +16,7 @@ import { href } from "../../router";
 import { Button, Menu } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
 import { Select } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
@@ -73,6 +74,7 @@ const release = ({ id, floating_ip_address }: FloatingIP) =>
     verb: "Release",
     danger: true,
     body: <p>Another project can then get the address.</p>,
+    dependents: <Uses kind="floating-ip" id={id} />,
     change: () => deletion(path, id, "floating-ip", "floating ip"),
   });
 

@@ -1,4 +1,5 @@
 // Security groups and their rules.
+
 import { type Change, operands, option } from "../../api/change";
 import { network, networking } from "../../api/openstack";
 import { deletion, post } from "../../api/rest";
@@ -8,6 +9,7 @@ import { parameter } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { Await, Card, Empty } from "../../widgets/page";
 import { NoMatch, Table } from "../../widgets/table";
 import { Frame } from "./frame";
@@ -170,6 +172,7 @@ function GroupCard({ group, groups }: { group: Group; groups: Group[] }) {
       `the security group ${name}`,
       deletion(groupsPath, id, "security-group", "security group"),
       "Its rules go with it.",
+      <Uses kind="security-group" id={id} />,
     );
   const tools = (
     <>

@@ -8,6 +8,7 @@ import { href } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
@@ -105,6 +106,7 @@ function remove({ id, name }: Network, { links }: Topology) {
     verb: "Delete",
     danger: true,
     body: <p>Its subnets go with it{own.length > 0 && ", and it is taken off its routers"}.</p>,
+    dependents: <Uses kind="network" id={id} />,
     change: () => combine([unlinking(own), deletion(`${network}/networks`, id, "network")]),
     // A network that cannot be deleted must keep its routers.
     run: async (change) => {

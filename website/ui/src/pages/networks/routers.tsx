@@ -5,6 +5,7 @@ import { projectId } from "../../api/session";
 import { Button, Menu } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
 import { Input, Select } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
@@ -85,6 +86,7 @@ const remove = (router: Router, topology: Topology) =>
     verb: "Delete",
     danger: true,
     body: <p>Its networks stay, but no longer reach each other or the outside.</p>,
+    dependents: <Uses kind="router" id={router.id} />,
     change: () => combine([unlinking(linksOf(router, topology)), deletion(path, router.id, "router")]),
     // A router that cannot be deleted must keep its networks.
     run: async (change) => {

@@ -7,6 +7,7 @@ import type { Volume } from "../../api/types";
 import { gibibytes } from "../../format";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
+import { Uses } from "../../widgets/inventory";
 import { attachment } from "../instances/disks";
 
 export interface Snapshot extends Named {
@@ -155,7 +156,13 @@ export const askRemove = (volume: Volume) =>
     `the volume ${nameOf(volume)}`,
     deletion(volumesPath, volume.id, "volume"),
     `Its ${gibibytes(volume.size_gib)} of data are lost.`,
+    <Uses kind="volume" id={volume.id} />,
   );
 
 export const askRemoveSnapshot = (snapshot: Snapshot) =>
-  askDelete(`the snapshot ${nameOf(snapshot)}`, deletion(snapshotsPath, snapshot.id, "volume snapshot"));
+  askDelete(
+    `the snapshot ${nameOf(snapshot)}`,
+    deletion(snapshotsPath, snapshot.id, "volume snapshot"),
+    "This cannot be undone.",
+    <Uses kind="volume-snapshot" id={snapshot.id} />,
+  );

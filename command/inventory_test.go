@@ -99,6 +99,13 @@ func TestProjectDeleteNeedsEveryRegion(t *testing.T) {
 }
 
 func TestAdministratorStopsAnotherProjectsJob(t *testing.T) {
+	for _, before := range []string{"project enable shop", "project disable shop", "user delete alice",
+		"role revoke -project shop member alice"} {
+		t.Run(before, func(t *testing.T) { stopAnotherProjectsJob(t, before) })
+	}
+}
+
+func stopAnotherProjectsJob(t *testing.T, before string) {
 	c := newJobCloud(t)
 	do(t, "project create shop")
 	r := runWith(t, t.Context(), "secret", "user", "create", "-project", "shop", "-password-stdin", "alice")
@@ -111,6 +118,8 @@ func TestAdministratorStopsAnotherProjectsJob(t *testing.T) {
 	})
 	require.Eventually(t, func() bool { return len(slices.Collect(instances.AllInstances(c.core.Stale()))) == 1 },
 		time.Minute, 10*time.Millisecond)
+	do(t, "role grant -project shop reader alice")
+	do(t, before)
 	require.Contains(t, refused(t, "job status web"), "has no job")
 	require.Contains(t, do(t, "job status -project shop web"), "web-g-0")
 	do(t, "job history -project shop web")

@@ -39,6 +39,7 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 		return
 	}
 	caller, refused := s.actAs(ctx, j)
+	powerless := refused != nil || !caller.Can(RuleStop, caller.Own()) // the owner may have become a reader
 	sim := whatif.New(rd, s.Compute.Time())
 	var calls errgroup.Group
 	calls.SetLimit(maxCalls)
@@ -50,7 +51,7 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 		}
 		for _, st := range part {
 			caller := caller
-			if refused != nil && s.needsNoOwner(st) {
+			if powerless && s.needsNoOwner(st) {
 				caller = formerOwner(j)
 			} else {
 				st.err = cmp.Or(refused, st.err)

@@ -688,6 +688,8 @@ export interface Job {
   next_launch?: Time;
   /** Rollout is set if a rollout has made the last submission. */
   rollout?: RolloutMark;
+  /** Warnings says which of its versions cannot be built, and why. Lists and stale reads have none. */
+  warnings?: string[];
   /** Index is the log index of the answer, for WatchJob. */
   index?: number;
 }
@@ -869,6 +871,9 @@ export interface GroupPlan {
   reason?: string;
   /** new instances on each, for administrators */
   hosts?: Record<string, number>;
+  /** Losses names what slots would lose beyond what the changes of the file say, such as a volume that a user
+   * has attached. */
+  losses?: string[];
 }
 
 /** RolloutSpec is a job file with a block multiregion, evaluated for each region. */
@@ -1178,6 +1183,10 @@ export interface Orphan {
   flavor?: string;
   /** Ports has the id and the MAC address of each port, as "ID=MAC", separated by commas. */
   ports?: string;
+  /** Job, Slot and Version are set for the guest of a job. The version may be one that a restore has lost. */
+  job?: string;
+  slot?: string;
+  version?: number;
 }
 
 /** Adoption describes the instance for an orphan that the cluster has none for. An existing instance

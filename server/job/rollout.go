@@ -151,6 +151,7 @@ func (o *rollout) decide(steps []*step) progress {
 			o.fillSlot(m)
 		case m.status.State != m.slot.State && m.slot.State != jobs.SlotBlocked: // the next turn knows more
 		case m.superseded || m.withdraws:
+		case m.placing: // only its host shows whether it breaks the rules of another version
 		case o.change(m, m.update):
 		case o.change(m, m.errand):
 		default:

@@ -223,18 +223,18 @@ func (a *agent) start(ctx context.Context) error {
 		return err
 	}
 	if a.server != nil {
-		a.goRun(func() { a.regions.Run(ctx) })
-		a.goRun(func() { a.recoverUploads(ctx) })
-		a.goRun(func() { a.objects.Load().Run(ctx) })
-		a.goRun(func() { a.history.Run(ctx, a.server) })
-		a.goRun(func() { a.images.Imports.Run(ctx, a.server) })
+		a.goDuty(ctx, "region-links", a.regions.Run)
+		a.goDuty(ctx, "abandoned-uploads", a.recoverUploads)
+		a.goDuty(ctx, "object-copies", a.objects.Load().Run)
+		a.goDuty(ctx, "history", func(ctx context.Context) { a.history.Run(ctx, a.server) })
+		a.goDuty(ctx, "image-imports", func(ctx context.Context) { a.images.Imports.Run(ctx, a.server) })
 		if a.ec2.Enabled {
-			a.goRun(func() { a.ec2.RunImports(ctx) })
+			a.goDuty(ctx, "ec2-imports", a.ec2.RunImports)
 		}
 		a.goRun(func() { a.policy.run(ctx, policyPeriod) })
 		a.goRun(func() { a.applyScheduler(ctx, a.config.Server.Scheduler) })
 		if a.neutron != nil {
-			a.goRun(func() { a.neutron.Run(ctx, a.server, a.server.ID()) })
+			a.goDuty(ctx, "neutron", func(ctx context.Context) { a.neutron.Run(ctx, a.server, a.server.ID()) })
 		}
 	}
 	if a.network != nil {

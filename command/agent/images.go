@@ -9,6 +9,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
 	"github.com/kilonova-cloud/kilonova/server/image/glance"
@@ -62,31 +64,13 @@ func (a *agent) useGlance(cfg *cluster.Config) (err error) {
 		return err
 	}
 	cfg.ImageSink = a.glance.Receive
-	cfg.Duties = append(cfg.Duties, cluster.Duty{
-		Name: "external-images", Start: func(ctx context.Context, l cluster.Lead) (func(), error) {
-			ended := make(chan struct{})
-			go func() {
-				defer close(ended)
-				a.keepExternal(ctx, l)
-			}()
-			return func() { <-ended }, nil
-		}})
+	cfg.Duties = append(cfg.Duties, backgroundDuty("external-images", a.keepExternal))
 	return nil
 }
 
 func (a *agent) keepExternal(ctx context.Context, l cluster.Lead) {
-	t := time.NewTicker(externalPeriod)
-	defer t.Stop()
-	for k := a.glance.NewKeeper(); ; {
-		if err := k.Round(ctx, l.Stale(), l); err != nil && ctx.Err() == nil {
-			a.logger.Warn("cannot delete external images, retrying", "error", err)
-		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+	k := a.glance.NewKeeper()
+	duty.Loop{Every: externalPeriod}.Run(ctx, func(*duty.Round) error { return k.Round(ctx, l.Stale(), l) })
 }
 
 // recoverPeriod is how often the agent checks for uploads whose server crashed.
@@ -96,25 +80,18 @@ const recoverPeriod = time.Minute
 // again: uploads through this server before it restarted, and on the leader those through servers
 // that are no longer peers.
 func (a *agent) recoverUploads(ctx context.Context) {
-	t := time.NewTimer(0)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
-		t.Reset(recoverPeriod)
+	duty.Loop{Every: recoverPeriod}.Run(ctx, func(*duty.Round) error {
 		ids, err := image.Recover(ctx, a.server)
 		if err == nil && a.server.Cluster().IsLeader {
 			lost, lerr := image.RecoverLost(ctx, a.server)
 			ids, err = append(ids, lost...), lerr
 		}
-		if err != nil && ctx.Err() == nil {
-			a.logger.Debug("cannot check for abandoned uploads, retrying", "error", err)
-		}
 		for _, id := range ids {
 			a.logger.Info("upload abandoned, image reset to queued", "image", id)
 		}
-	}
+		if structs.IsKind(err, structs.KindUnavailable) { // the server's health shows that
+			return nil
+		}
+		return err
+	})
 }

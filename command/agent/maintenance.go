@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 )
@@ -15,7 +16,7 @@ import (
 // lead before it has its services.
 func (a *agent) keepHosts(cfg *cluster.Config) {
 	a.hasMaintenance = make(chan struct{})
-	add := func(name string, keep func(*maintenance.Service, context.Context, maintenance.Lead, hclog.Logger)) {
+	add := func(name string, keep func(*maintenance.Service, context.Context, duty.Lead, hclog.Logger)) {
 		cfg.Duties = append(cfg.Duties, backgroundDuty(name, func(ctx context.Context, l cluster.Lead) {
 			select {
 			case <-a.hasMaintenance:

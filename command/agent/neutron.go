@@ -2,10 +2,10 @@ package agent
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 )
 
 // portPeriod is how often the leader checks for ports in Neutron to delete.
@@ -25,33 +25,9 @@ func (a *agent) useNeutron(cfg *cluster.Config) (err error) {
 	return nil
 }
 
-// backgroundDuty returns a duty that calls run, which must return when its context ends.
-func backgroundDuty(name string, run func(context.Context, cluster.Lead)) cluster.Duty {
-	return cluster.Duty{Name: name, Start: func(ctx context.Context, l cluster.Lead) (func(), error) {
-		var wg sync.WaitGroup
-		wg.Go(func() { run(ctx, l) })
-		return wg.Wait, nil
-	}}
-}
-
 // keepPorts settles the ports regularly, and less often while that fails.
 func (a *agent) keepPorts(ctx context.Context, l cluster.Lead) {
-	k, pause := a.neutron.NewKeeper(), portPeriod
-	for {
-		err := k.Round(ctx, l)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err == nil:
-			pause = portPeriod
-		default:
-			pause = min(2*pause, time.Minute)
-			a.logger.Warn("cannot settle the ports in Neutron, retrying", "in", pause, "error", err)
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
-	}
+	k := a.neutron.NewKeeper()
+	duty.Loop{Every: portPeriod, Retry: 2 * portPeriod, MaxRetry: time.Minute}.Run(ctx,
+		func(*duty.Round) error { return k.Round(ctx, l) })
 }

@@ -58,8 +58,7 @@ func (a *agent) newAuditor() *notification.Auditor {
 	if n.UsageAuditPeriod == "" {
 		return nil
 	}
-	return notification.NewAuditor(notification.AuditConfig{
-		Period: usagePeriod(n), Logger: a.logger.Named("usage-audit")})
+	return notification.NewAuditor(notification.AuditConfig{Period: usagePeriod(n)})
 }
 
 // addDuties adds the duties of the leader that the core does not know.

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/s3"
 )
@@ -24,18 +25,9 @@ func (a *agent) keepObjects(cfg *cluster.Config) {
 		return structs.ImagesCopying
 	}
 	cfg.Duties = append(cfg.Duties, backgroundDuty("object-expiry", func(ctx context.Context, l cluster.Lead) {
-		t := time.NewTicker(expiryPeriod)
-		defer t.Stop()
-		for {
-			if err := s3.Expire(ctx, l.Stale(), l, time.Now()); err != nil && ctx.Err() == nil {
-				a.logger.Warn("cannot delete expired objects, retrying", "error", err)
-			}
-			select {
-			case <-t.C:
-			case <-ctx.Done():
-				return
-			}
-		}
+		duty.Loop{Every: expiryPeriod}.Run(ctx, func(*duty.Round) error {
+			return s3.Expire(ctx, l.Stale(), l, time.Now())
+		})
 	}))
 }
 

@@ -33,7 +33,7 @@ func (s *Server) expireConsoleTokens(ctx context.Context, r state.Reader, at str
 		return nil
 	}
 	if n > reapBatch {
-		s.duties.wake("reaper")
+		s.signals.wake("reaper")
 	}
 	_, err := instances.ConsoleTokenExpire.Propose(ctx, asLeader{s}, &instances.ConsoleTokenExpireRequest{
 		Now: at, Limit: reapBatch})

@@ -44,7 +44,7 @@ func TestConsoleTokensAreReaped(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NotNil(t, instances.GetConsoleToken(l.Stale(), "over"))
-	l.duties.wake("reaper")
+	l.signals.wake("reaper")
 	require.Eventually(t, func() bool { return instances.GetConsoleToken(l.Stale(), "over") == nil }, testwait.Timeout,
 		2*time.Millisecond)
 	require.NotNil(t, instances.GetConsoleToken(l.Stale(), "on"))

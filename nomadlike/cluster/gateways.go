@@ -30,7 +30,7 @@ func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 		default:
 			continue
 		}
-		s.duties.wake(gatewayDuty)
+		s.signals.wake(gatewayDuty)
 		return
 	}
 }

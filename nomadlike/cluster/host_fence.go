@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -82,7 +83,7 @@ func (l *lostHosts) run(ctx context.Context) error {
 	errs := make([]error, len(due))
 	var wg sync.WaitGroup
 	for i, h := range due {
-		wg.Go(func() { errs[i] = l.recoverHost(ctx, h) })
+		wg.Go(func() { errs[i] = duty.Guard(ctx, func() error { return l.recoverHost(ctx, h) }) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)

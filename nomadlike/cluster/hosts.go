@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -59,7 +60,7 @@ func (l *leases) init(ttl time.Duration) {
 
 // startLeases gives every host that is not down a whole new lease: the leader before may have
 // renewed it a moment ago.
-func (s *Server) startLeases(parent context.Context) (func(), error) {
+func (s *Server) startLeases(ctx context.Context) (func(), error) {
 	s.leases.mu.Lock()
 	s.leases.table, s.leases.checked = lease.New(s.leases.ttl), s.leases.clock()
 	s.leases.mu.Unlock()
@@ -69,15 +70,9 @@ func (s *Server) startLeases(parent context.Context) (func(), error) {
 	s.leases.mu.Lock()
 	s.leases.stretch = stretchFor(s.leases.table.Len(), s.leases.capacity, 1)
 	s.leases.mu.Unlock()
-	ctx, cancel := context.WithCancel(parent)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.watchLeases(ctx)
-	}()
+	stop := duty.Go(ctx, s.watchLeases)
 	return func() {
-		cancel()
-		<-done
+		stop()
 		s.leases.mu.Lock()
 		s.leases.table = nil
 		s.leases.mu.Unlock()
@@ -171,7 +166,8 @@ func (s *Server) watchLeases(ctx context.Context) {
 		pending, wait = s.leases.ended(pending, beat)
 		if len(pending) > 0 {
 			part := pending[:min(len(pending), hostsPerCommand)] // ended checks the others again
-			if proposeStatus(ctx, asLeader{s}, part) == nil {
+			err := duty.Do(ctx, "", func() error { return proposeStatus(ctx, asLeader{s}, part) })
+			if err == nil {
 				for _, c := range part {
 					s.logger.Warn("a host is down", "host_id", c.HostID, "reason", c.Reason)
 				}
@@ -179,6 +175,8 @@ func (s *Server) watchLeases(ctx context.Context) {
 				continue
 			}
 			wait = 100 * time.Millisecond
+		} else {
+			duty.Report(ctx, "", nil)
 		}
 		t := time.NewTimer(min(wait, shortestPause/4))
 		select {

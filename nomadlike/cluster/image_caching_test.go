@@ -154,12 +154,12 @@ func TestReaperKeepsUnreportedInstances(t *testing.T) {
 	}
 	for range 2 { // the first may have begun before the deletion
 		before := runs()
-		l.duties.wake("reaper")
+		l.signals.wake("reaper")
 		require.Eventually(t, func() bool { return runs() > before }, testwait.Timeout, 2*time.Millisecond)
 	}
 	require.NotNil(t, instances.GetInstance(l.Stale(), ids[0]), "the instance was deleted before it was reported")
 	since.Store(int64(now()))
-	l.duties.wake("reaper")
+	l.signals.wake("reaper")
 	require.Eventually(t, func() bool { return instances.GetInstance(l.Stale(), ids[0]) == nil }, testwait.Timeout,
 		2*time.Millisecond, "it was told")
 }

@@ -6,61 +6,59 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
-// duty is a job that only the leader does. start must not block for long. It returns the function
+// leaderDuty is a job that only the leader does. start must not block for long. It returns the function
 // that stops the duty, or nil if the duty is already complete.
-type duty struct {
+type leaderDuty struct {
 	name  string
 	start func(ctx context.Context) (stop func(), err error)
 }
 
 // leaderDuties returns the duties in the order in which they start after the barrier. They stop in
 // reverse order.
-func (s *Server) leaderDuties() []duty {
-	list := []duty{
+func (s *Server) leaderDuties() []leaderDuty {
+	list := []leaderDuty{
 		{"cluster-settings", s.ensureSettings},
 		{"interrupted-restores", s.abortRestores},
 		{"recovery", s.finishRecovery},
 		{"role-implications", s.ensureImplications},
-		{"token-keys", s.periodic("token-keys", time.Minute, nil, s.rotateTokenKeys)},
+		{"token-keys", periodic(time.Minute, nil, s.rotateTokenKeys)},
 		{"evaluation-broker", s.startBroker},
 		{"plan-applier", s.startPlanApplier},
-		{"evaluation-reviver", s.periodic("evaluation-reviver", 10*time.Second, nil, s.reviveEvaluations)},
+		{"evaluation-reviver", periodic(10*time.Second, nil, s.reviveEvaluations)},
 		{"host-leases", s.startLeases},
-		{"heartbeat-reports", s.periodic("heartbeat-reports", time.Second, nil, s.writeBeatReports)},
+		{"heartbeat-reports", periodic(time.Second, nil, s.writeBeatReports)},
 		{"host-suspects", s.suspectFailed},
-		{"silent-hosts", s.periodic("silent-hosts", time.Second, nil, s.suspectSilent)},
-		{"lost-hosts", s.periodic("lost-hosts", time.Second, nil, (&lostHosts{s: s}).run)},
-		{"operation-deadlines", s.periodic("operation-deadlines", time.Second, nil, (&deadlines{s: s}).run)},
-		{"raft-members", s.periodic("raft-members", 10*time.Second, s.duties.signal("raft-members"),
+		{"silent-hosts", periodic(time.Second, nil, s.suspectSilent)},
+		{"lost-hosts", periodic(time.Second, nil, (&lostHosts{s: s}).run)},
+		{"operation-deadlines", periodic(time.Second, nil, (&deadlines{s: s}).run)},
+		{"raft-members", periodic(10*time.Second, s.signals.of("raft-members"),
 			s.reconcileMembers)},
 		{"raft-promotions", s.startPromotions},
 		{"server-survey", s.startSurveys},
 		{"state-checks", s.startStateChecks},
-		{gatewayDuty, s.periodic(gatewayDuty, 10*time.Second, s.duties.signal(gatewayDuty), s.placeGateways)},
-		{"volume-repair", s.periodic("volume-repair", 10*time.Second, nil, s.repairVolumes)},
-		{"reclaimer", s.periodic("reclaimer", time.Minute, nil, s.reclaim)},
-		{"shelved-offloader", s.periodic("shelved-offloader", time.Minute, nil, s.offloadShelved)},
-		{"resize-confirmer", s.periodic("resize-confirmer", timeoutPeriod, nil, func(ctx context.Context) error {
+		{gatewayDuty, periodic(10*time.Second, s.signals.of(gatewayDuty), s.placeGateways)},
+		{"volume-repair", periodic(10*time.Second, nil, s.repairVolumes)},
+		{"reclaimer", periodic(time.Minute, nil, s.reclaim)},
+		{"shelved-offloader", periodic(time.Minute, nil, s.offloadShelved)},
+		{"resize-confirmer", periodic(timeoutPeriod, nil, func(ctx context.Context) error {
 			return s.confirmResizes(ctx, s.cfg.ConfirmResizeAfter)
 		})},
-		{"rescue-timeouts", s.periodic("rescue-timeouts", timeoutPeriod, nil, func(ctx context.Context) error {
+		{"rescue-timeouts", periodic(timeoutPeriod, nil, func(ctx context.Context) error {
 			return s.endRescues(ctx, s.cfg.UnrescueAfter)
 		})},
-		{"verdict-expiry", s.periodic("verdict-expiry", time.Second, nil, s.expireVerdicts)},
+		{"verdict-expiry", periodic(time.Second, nil, s.expireVerdicts)},
 		{"reaper", s.startReaper},
 	}
 	if every := s.cfg.VolumeUsageInterval; every > 0 {
-		list = append(list, duty{"volume-usage", s.periodic("volume-usage", every, nil, s.measureVolumes)})
+		list = append(list, leaderDuty{"volume-usage", periodic(every, nil, s.measureVolumes)})
 	}
 	for _, d := range s.cfg.Duties {
-		list = append(list, duty{d.Name, func(ctx context.Context) (func(), error) {
+		list = append(list, leaderDuty{d.Name, func(ctx context.Context) (func(), error) {
 			return d.Start(ctx, Lead{asLeader{s}})
 		}})
 	}
@@ -69,7 +67,7 @@ func (s *Server) leaderDuties() []duty {
 
 // Duty is a job of the leader that another package defines. Start is called each time this server
 // becomes the leader, and must not block. When the leadership ends, ctx is cancelled and stop is
-// called, which must wait until the duty has ended.
+// called, which must wait until the duty has ended. ctx is one for the functions of package duty.
 type Duty struct {
 	Name  string
 	Start func(ctx context.Context, l Lead) (stop func(), err error)
@@ -158,16 +156,21 @@ func (s *Server) establish(ctx context.Context) bool {
 		for _, f := range slices.Backward(stops) {
 			f()
 		}
-		s.duties.clear()
+		s.duties.StepDown()
 		s.logger.Info("this server no longer leads", "server_id", s.cfg.ID)
 	}()
 	for _, d := range s.leaderDuties() {
 		if ctx.Err() != nil {
 			return false
 		}
-		stop, err := d.start(ctx)
-		s.duties.started(d.name, err)
+		named := s.duties.ForLeader(ctx, d.name)
+		var stop func()
+		err := duty.Guard(named, func() (err error) {
+			stop, err = d.start(named)
+			return err
+		})
 		if err != nil {
+			duty.Report(named, "start", err)
 			s.logger.Error("leader duty failed to start, transferring leadership", "duty", d.name, "error", err)
 			_ = s.node.TransferLeadership()
 			return false
@@ -182,41 +185,27 @@ func (s *Server) establish(ctx context.Context) bool {
 }
 
 // periodic returns the start function of a duty that calls run at once, then periodically, and
-// after each signal. run must be idempotent, because the next call is the retry after an error. The
-// last error is shown to operators, and logged when it changes.
-func (s *Server) periodic(name string, period time.Duration, signal <-chan struct{},
+// after each signal.
+func periodic(period time.Duration, signal <-chan struct{},
 	run func(ctx context.Context) error) func(context.Context) (func(), error) {
-	return func(parent context.Context) (func(), error) {
-		ctx, cancel := context.WithCancel(parent)
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			timer := time.NewTimer(0)
-			defer timer.Stop()
-			for {
-				select {
-				case <-timer.C:
-				case <-signal:
-				case <-ctx.Done():
-					return
-				}
-				timer.Reset(period) // before run: the period is measured from the start of each run
-				s.duties.ran(s.logger, name, run(ctx))
-			}
-		}()
-		return func() { cancel(); <-done }, nil
+	return func(ctx context.Context) (func(), error) {
+		return duty.Go(ctx, func(ctx context.Context) {
+			duty.Loop{Every: period, Wake: signal}.Run(ctx, func(*duty.Round) error { return run(ctx) })
+		}), nil
 	}
 }
 
-// dutyList has the status of the duties for operators, and the signals that wake them.
-type dutyList struct {
+// Duties returns the runner of this server's background work.
+func (s *Server) Duties() *duty.Runner { return &s.duties }
+
+// dutySignals has the channels that wake duties.
+type dutySignals struct {
 	mu      sync.Mutex
-	list    []nomadlike.DutyStatus
 	signals map[string]chan struct{}
 }
 
-// signal returns the channel that wakes the named duty.
-func (l *dutyList) signal(name string) chan struct{} {
+// of returns the channel that wakes the named duty.
+func (l *dutySignals) of(name string) chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.signals == nil {
@@ -231,51 +220,9 @@ func (l *dutyList) signal(name string) chan struct{} {
 }
 
 // wake makes the named duty run as soon as possible.
-func (l *dutyList) wake(name string) {
+func (l *dutySignals) wake(name string) {
 	select {
-	case l.signal(name) <- struct{}{}:
+	case l.of(name) <- struct{}{}:
 	default: // a signal is already pending
 	}
-}
-
-func (l *dutyList) started(name string, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	st := nomadlike.DutyStatus{Name: name, Running: err == nil}
-	if err != nil {
-		st.LastErr = err.Error()
-	}
-	l.list = append(l.list, st)
-}
-
-func (l *dutyList) ran(logger hclog.Logger, name string, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i := range l.list {
-		d := &l.list[i]
-		if d.Name != name {
-			continue
-		}
-		d.Runs++
-		was := d.LastErr
-		d.LastErr = ""
-		if err != nil {
-			d.LastErr = err.Error()
-			if was != d.LastErr {
-				logger.Warn("leader duty failed, retrying", "duty", name, "error", err)
-			}
-		}
-	}
-}
-
-func (l *dutyList) clear() {
-	l.mu.Lock()
-	l.list = nil
-	l.mu.Unlock()
-}
-
-func (l *dutyList) status() []nomadlike.DutyStatus {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.Clone(l.list)
 }

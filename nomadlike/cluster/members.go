@@ -25,7 +25,7 @@ func (s *Server) membersChanged(changed []gossip.Member) {
 		return
 	}
 	if slices.ContainsFunc(changed, func(m gossip.Member) bool { return m.Tags.IsServer() }) {
-		s.duties.wake("raft-members")
+		s.signals.wake("raft-members")
 	}
 	var failed []string
 	for _, m := range changed {

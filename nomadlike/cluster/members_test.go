@@ -31,7 +31,7 @@ func (m *member) sees(id structs.ServerID, status string) {
 func (m *member) reconciled() {
 	m.t.Helper()
 	runs := func() uint64 {
-		for _, d := range m.duties.status() {
+		for _, d := range m.duties.Status() {
 			if d.Name == "raft-members" {
 				return d.Runs
 			}
@@ -39,7 +39,7 @@ func (m *member) reconciled() {
 		return 0
 	}
 	before := runs()
-	m.duties.wake("raft-members")
+	m.signals.wake("raft-members")
 	require.Eventually(m.t, func() bool { return runs() > before }, testwait.Timeout, 5*time.Millisecond,
 		"the duty raft-members does not run")
 }
@@ -207,8 +207,8 @@ func TestGossipMakesNoPeers(t *testing.T) {
 		require.Eventually(t, func() bool {
 			l := c.leader()
 			_, _ = liar.Join([]string{l.serf()})
-			l.duties.wake("raft-members")
-			return l == f || strings.Contains(fmt.Sprint(l.duties.status()), fmt.Sprint("cannot add server liar-", i))
+			l.signals.wake("raft-members")
+			return l == f || strings.Contains(fmt.Sprint(l.duties.Status()), fmt.Sprint("cannot add server liar-", i))
 		}, testwait.Timeout, 50*time.Millisecond, "the leader does not report %+v", tags)
 		require.Equal(t, want, peerIDs(t, c.leader()))
 	}

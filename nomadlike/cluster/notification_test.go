@@ -132,7 +132,7 @@ func TestUsageAuditSurvivesLeaders(t *testing.T) {
 			Logger: hclog.NewNullLogger(), CursorEvery: 10 * time.Millisecond,
 			Routes: []notification.Route{{Sink: sink, Events: []string{"instance.exists"}}}})
 		a := notification.NewAuditor(notification.AuditConfig{Period: instances.UsagePeriod{Unit: instances.UsageYear},
-			Logger: hclog.NewNullLogger(), Every: 2 * time.Millisecond,
+			Every: 2 * time.Millisecond,
 			Now: func() time.Time {
 				if over.Load() {
 					return time.Now().AddDate(1, 0, 0)

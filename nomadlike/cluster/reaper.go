@@ -80,7 +80,7 @@ func (g *grownHistories) forget() {
 }
 
 func (s *Server) startReaper(ctx context.Context) (func(), error) {
-	stop, err := s.periodic("reaper", time.Minute, s.duties.signal("reaper"), s.reap)(ctx)
+	stop, err := periodic(time.Minute, s.signals.of("reaper"), s.reap)(ctx)
 	return func() { stop(); s.grown.forget() }, err
 }
 

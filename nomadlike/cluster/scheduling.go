@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/broker"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -38,16 +39,15 @@ func (s *Server) startBroker(context.Context) (func(), error) {
 
 // startPlanApplier starts the plan applier. Only the leader has one, so that no two plans can use
 // the same resources.
-func (s *Server) startPlanApplier(parent context.Context) (func(), error) {
-	ctx, cancel := context.WithCancel(parent)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err := s.plans.Run(ctx, s.applyPending); err != nil && ctx.Err() == nil {
-			s.logger.Error("plan applier stopped", "error", err)
-		}
-	}()
-	return func() { cancel(); <-done }, nil
+func (s *Server) startPlanApplier(ctx context.Context) (func(), error) {
+	apply := func(ctx context.Context, placements []instances.Placement) (result broker.PlanResult, err error) {
+		err = duty.Do(ctx, "", func() (err error) {
+			result, err = s.applyPending(ctx, placements)
+			return err
+		})
+		return result, err
+	}
+	return duty.Go(ctx, func(ctx context.Context) { duty.Report(ctx, "stopped", s.plans.Run(ctx, apply)) }), nil
 }
 
 // applyPending is applyPlan for the first placement of each pending evaluation. The others are stale: they

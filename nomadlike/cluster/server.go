@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/viewfeed"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -146,7 +147,8 @@ type Server struct {
 	feed    *viewfeed.Feed
 	work    *workFeed
 	volumes *volumeFeed
-	duties  dutyList
+	duties  duty.Runner
+	signals dutySignals
 	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
 	withoutDuties chan func()
 	// repeats keeps a restore from coming between the check of a repeatable command and its log entry.
@@ -186,6 +188,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	s := &Server{cfg: cfg, logger: cfg.Logger.Named("server"), store: state.NewStore(),
 		events: event.NewBroker(nomadlike.EventConfig()), rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.duties = duty.Runner{Logger: s.logger, PassPanics: cfg.Raft.Storage != nil}
 	s.repeats = semaphore.NewWeighted(allRepeats)
 	s.checks.pending = make(chan state.Reader, 1)
 	s.identities.granted = map[string]time.Time{}
@@ -250,10 +253,15 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.probeLeader)
 	s.goRun(s.watchPeers)
 	s.goRun(s.runStateChecks)
-	s.goRun(func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
+	s.goDuty("tasks", func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
 	for n := range max(1, s.cfg.Workers) {
-		s.goRun(func(ctx context.Context) { s.runWorker(ctx, n) })
+		s.goDuty("scheduler", func(ctx context.Context) { s.runWorker(ctx, n) })
 	}
+}
+
+// goDuty is goRun for work that starts again after a panic.
+func (s *Server) goDuty(name string, run func(context.Context)) {
+	s.goRun(func(ctx context.Context) { duty.Supervise(s.duties.ForServer(ctx, name), run) })
 }
 
 func (s *Server) goRun(f func(context.Context)) {
@@ -483,7 +491,7 @@ func (s *Server) Cluster() nomadlike.ClusterInfo {
 	info := nomadlike.ClusterInfo{ServerID: s.cfg.ID, Region: s.cfg.Region, LeaderID: id, LeaderAddr: addr,
 		IsLeader:     s.node.IsLeader(),
 		AppliedIndex: s.store.Index(), CommitIndex: s.node.CommitIndex(), Stats: s.node.Stats(),
-		Duties: s.duties.status()}
+		Duties: s.duties.Status()}
 	if at := s.node.LastContact(); !info.IsLeader && !at.IsZero() {
 		info.LastContactMS = time.Since(at).Milliseconds()
 	}

@@ -65,7 +65,7 @@ func (c *stateChecks) add(r state.Reader) {
 // startStateChecks makes the leader begin a check regularly, but not when it has just taken over.
 func (s *Server) startStateChecks(ctx context.Context) (func(), error) {
 	var turns checkTurns
-	return s.periodic("state-checks", stateCheckInterval, nil, func(ctx context.Context) (err error) {
+	return periodic(stateCheckInterval, nil, func(ctx context.Context) (err error) {
 		if turns.due(s.node.StateBytes()) && s.format() >= fsm.FormatTrust && len(s.AllPeers()) > 1 {
 			_, err = settings.StateCheck.Propose(ctx, asLeader{s}, &fsm.None{})
 		}

@@ -112,7 +112,7 @@ func (s *Server) identity() *structs.ServerIdentity {
 // startSurveys starts the leader's work that depends on the answers of all servers.
 func (s *Server) startSurveys(ctx context.Context) (func(), error) {
 	absent := absences{}
-	return s.periodic("server-survey", surveyInterval, nil, func(ctx context.Context) error {
+	return periodic(surveyInterval, nil, func(ctx context.Context) error {
 		all := s.Survey(ctx)
 		if ctx.Err() != nil {
 			return nil

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -28,7 +29,7 @@ func (s *Server) measureVolumes(ctx context.Context) error {
 		if h.Status != instances.HostUp || instances.GetHostUsage(r, h.ID).Instances == 0 {
 			continue
 		}
-		hosts.Go(func() error {
+		measure := func() error {
 			t, err := callHost[volumes.HostTraffic](ctx, s, h.ID, guestCallTimeout, "Client.VolumeTraffic",
 				&volumes.TrafficQuery{HostID: h.ID})
 			if err == nil && len(t.Samples) > 0 {
@@ -39,7 +40,8 @@ func (s *Server) measureVolumes(ctx context.Context) error {
 				return fmt.Errorf("measure the volumes on host %s: %w", h.Name, err)
 			}
 			return nil
-		})
+		}
+		hosts.Go(func() error { return duty.Guard(ctx, measure) })
 	}
 	return hosts.Wait()
 }

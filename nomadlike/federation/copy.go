@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -31,7 +32,7 @@ const (
 var errRestart = errors.New("the stream begins again")
 
 // follow copies the shared tables from the source until that changes.
-func (f *Federation) follow(ctx context.Context, l Leader) error {
+func (f *Federation) follow(ctx context.Context, l duty.Lead) error {
 	source := f.source()
 	if source == "" {
 		return nil
@@ -49,7 +50,8 @@ func (f *Federation) follow(ctx context.Context, l Leader) error {
 		}
 		return errRestart
 	})
-	g.Go(func() error {
+	guarded := func(work func() error) { g.Go(func() error { return duty.Guard(ctx, work) }) }
+	guarded(func() error {
 		s, err := f.pool.OpenStream(server.verified(ctx), server.addr, "Region.Identities")
 		if err != nil {
 			return err
@@ -59,12 +61,13 @@ func (f *Federation) follow(ctx context.Context, l Leader) error {
 			return err
 		}
 		if !f.cfg.Keystone {
-			g.Go(func() error { return sendRevocations(ctx, l, s) })
+			guarded(func() error { return sendRevocations(ctx, l, s) })
 		}
 		for {
 			if err := f.takeChange(ctx, l, s, source); err != nil {
 				return err
 			}
+			duty.Report(ctx, copySubject, nil) // the round lasts as long as the stream
 		}
 	})
 	if err := g.Wait(); !errors.Is(err, errRestart) {
@@ -87,7 +90,7 @@ func sumsOf(st state.Reader) (list [][]byte) {
 }
 
 // sendRevocations sends all revocations, and then each new one. The source ignores those that it has.
-func sendRevocations(ctx context.Context, l Leader, s rpc.Stream) error {
+func sendRevocations(ctx context.Context, l duty.Lead, s rpc.Stream) error {
 	var seen state.RowFollower
 	for {
 		var fresh []identities.Revocation
@@ -110,7 +113,7 @@ func sendRevocations(ctx context.Context, l Leader, s rpc.Stream) error {
 }
 
 // takeChange receives one change and commits it.
-func (f *Federation) takeChange(ctx context.Context, l Leader, s rpc.Stream, source string) error {
+func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, source string) error {
 	var received [][]state.Row
 	var m fromOriginal
 	for !m.Last {

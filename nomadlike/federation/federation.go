@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -35,12 +35,6 @@ type Config struct {
 	MaxAge time.Duration
 	TLS    *rpc.TLS // nil without TLS
 	Logger hclog.Logger
-}
-
-// Leader is a server while it leads. Its proposals fail afterwards.
-type Leader interface {
-	fsm.Proposer
-	Stale() state.Reader
 }
 
 // Federation is a server's part in the federation. Safe for concurrent use.
@@ -124,33 +118,34 @@ func (f *Federation) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { f.repeat(ctx, "gossip with other regions", f.keepGossip) })
-	for ; ctx.Err() == nil; sleep(ctx, surveyPause) {
+	duty.Loop{Retry: surveyPause}.Run(ctx, func(r *duty.Round) error {
 		f.Survey(ctx)
-	}
+		r.After(surveyPause)
+		return nil
+	})
 }
 
 // Lead is the duty of the leader: it keeps the copy of the shared tables, and its region's record among them.
-func (f *Federation) Lead(ctx context.Context, l Leader) {
+func (f *Federation) Lead(ctx context.Context, l duty.Lead) {
 	if _, err := await(ctx, l.Stale, joined); err != nil {
 		return
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { f.repeat(ctx, "publish this region's addresses", f.publish) })
-	f.repeat(ctx, "copy the identities", func(ctx context.Context) error { return f.follow(ctx, l) })
+	f.repeat(ctx, copySubject, func(ctx context.Context) error { return f.follow(ctx, l) })
 }
 
 // repeatPause is the time between two calls of repeat.
 const repeatPause = 500 * time.Millisecond
 
-// repeat calls step until ctx ends. It logs an error at most once a minute.
+// copySubject names follow in the status of the duty.
+const copySubject = "copy the identities"
+
+// repeat calls step until ctx ends.
 func (f *Federation) repeat(ctx context.Context, what string, step func(context.Context) error) {
-	for logged := (time.Time{}); ctx.Err() == nil; sleep(ctx, repeatPause) {
-		if err := step(ctx); err != nil && ctx.Err() == nil && time.Since(logged) > time.Minute {
-			logged = time.Now()
-			f.logger.Warn("cannot "+what+", retrying", "error", err)
-		}
-	}
+	duty.Loop{Subject: what, Every: repeatPause, Retry: repeatPause}.Run(ctx,
+		func(*duty.Round) error { return step(ctx) })
 }
 
 // sleep returns early if ctx ends.

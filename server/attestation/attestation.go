@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -24,12 +25,6 @@ const (
 	maxReason = 255
 )
 
-// Lead is the leader's log and state.
-type Lead interface {
-	fsm.Proposer
-	Stale() state.Reader
-}
-
 // Keeper renews the verdicts on hosts.
 type Keeper struct {
 	Verify   Verifier
@@ -40,23 +35,12 @@ type Keeper struct {
 }
 
 // Run verifies hosts until ctx ends.
-func (k *Keeper) Run(ctx context.Context, l Lead) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		if err := k.round(ctx, l); err != nil && ctx.Err() == nil {
-			k.Logger.Warn("cannot record verdicts, retrying", "error", err)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
+	duty.Loop{Every: time.Second}.Run(ctx, func(*duty.Round) error { return k.round(ctx, l) })
 }
 
 // round verifies the hosts that are due.
-func (k *Keeper) round(ctx context.Context, l Lead) error {
+func (k *Keeper) round(ctx context.Context, l duty.Lead) error {
 	r, old := l.Stale(), structs.TimeOf(time.Now()).Add(-k.Interval)
 	if !settings.Reached(r, fsm.FormatRemaining) {
 		return nil
@@ -87,7 +71,12 @@ func (k *Keeper) attempt(ctx context.Context, h *instances.Host) instances.Attes
 	ctx, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
 	at := structs.TimeOf(time.Now())
-	verdict, reason, err := k.Verify(ctx, h)
+	var verdict instances.Verdict
+	var reason string
+	err := duty.Guard(ctx, func() (err error) {
+		verdict, reason, err = k.Verify(ctx, h)
+		return err
+	})
 	if err != nil {
 		if h.Attestation == nil || h.Attestation.Error == "" {
 			k.Logger.Warn("host cannot be verified", "host", h.Name, "error", err)

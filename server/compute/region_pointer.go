@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
@@ -100,29 +101,32 @@ func reduced(p *regions.Pointer) *instances.Instance {
 
 // KeepPointers is a duty of the leader: it repeats the orders without an answer, and removes the pointers to deleted
 // instances. Without pointers it only waits.
-func (s *Service) KeepPointers(ctx context.Context, l federation.Leader, logger hclog.Logger) {
+func (s *Service) KeepPointers(ctx context.Context, l duty.Lead, logger hclog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	every := func(pause time.Duration, wanted func(state.Reader) bool, step func(state.Reader) error) {
-		for logged := (time.Time{}); ctx.Err() == nil; {
-			if ws := state.NewWatchSet(); !wanted(l.Stale().Watching(ws)) {
-				_ = ws.Wait(ctx) // the loop ends with ctx
-				continue
+	every := func(subject string, pause time.Duration, wanted func(state.Reader) bool, step func(state.Reader) error) {
+		idle := true
+		duty.Loop{Subject: subject, Retry: pause}.Run(ctx, func(r *duty.Round) (err error) {
+			rd := l.Stale()
+			if !wanted(rd) {
+				wanted(r.Watch(rd)) // only an idle loop wakes at changes
+				idle = true
+				return nil
 			}
-			select {
-			case <-time.After(pause):
-				if err := step(l.Stale()); err != nil && ctx.Err() == nil && time.Since(logged) > 10*time.Minute {
-					logged = time.Now()
-					logger.Warn("cannot check instances in another region, retrying", "error", err)
-				}
-			case <-ctx.Done():
+			if !idle {
+				err = step(rd)
 			}
-		}
+			idle = false
+			r.After(pause)
+			return err
+		})
 	}
 	wg.Go(func() {
-		every(orderPause, regions.HasOrders, func(rd state.Reader) error { return s.repeatOrders(ctx, l, rd, logger) })
+		every("create instances in other regions", orderPause, regions.HasOrders,
+			func(rd state.Reader) error { return s.repeatOrders(ctx, l, rd, logger) })
 	})
-	every(collectPause, regions.HasPointers, func(rd state.Reader) error { return s.collect(ctx, l, rd, "") })
+	every("check instances in other regions", collectPause, regions.HasPointers,
+		func(rd state.Reader) error { return s.collect(ctx, l, rd, "") })
 }
 
 // inRegions calls f for all regions of the map at once, and returns the first error by name. peer is nil for a
@@ -140,7 +144,7 @@ func inRegions[T any](ctx context.Context, s *Service, rd state.Reader, work map
 					return
 				}
 			}
-			errs[i] = f(peer, work[name])
+			errs[i] = duty.Guard(ctx, func() error { return f(peer, work[name]) })
 		})
 	}
 	wg.Wait()

@@ -7,6 +7,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -78,16 +79,10 @@ func (o *Options) OpenImport(ctx context.Context, source images.ObjectSource) (i
 // RunImports takes imports from step to step until ctx ends. Each step is one batch with the import's record,
 // so any number of servers may run it.
 func (o *Options) RunImports(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			o.advanceImports(ctx)
-		}
-	}
+	duty.Loop{Every: time.Second}.Run(ctx, func(*duty.Round) error {
+		o.advanceImports(ctx)
+		return nil
+	})
 }
 
 func (o *Options) advanceImports(ctx context.Context) {
@@ -113,7 +108,7 @@ func (o *Options) advanceImports(ctx context.Context) {
 				return err
 			})
 		}
-		if err := step(c.advance); err != nil && !mayPass(err) {
+		if err := duty.Guard(ctx, func() error { return step(c.advance) }); err != nil && !mayPass(err) {
 			// If this fails, the next round meets the same error.
 			_ = step(func(i *ec2s.Import) error {
 				if i.Failure != "" { // it cannot remove what it has made

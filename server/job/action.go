@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -42,6 +43,7 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 	sim := whatif.New(rd, s.Compute.Time())
 	var calls errgroup.Group
 	calls.SetLimit(maxCalls)
+	defer calls.Wait()                                // also after a panic, so that no call overlaps the next turn
 	for part := range slices.Chunk(steps, maxCalls) { // one part is simulated while the last one is committed
 		if refused == nil {
 			s.place(ctx, caller, sim, slices.DeleteFunc(slices.Clone(part), func(st *step) bool {
@@ -57,13 +59,12 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 			}
 			if st.err == nil {
 				calls.Go(func() error {
-					st.err = s.call(ctx, caller, rd, st)
+					st.err = duty.Guard(ctx, func() error { return s.call(ctx, caller, rd, st) })
 					return nil
 				})
 			}
 		}
 	}
-	_ = calls.Wait()
 }
 
 // needsNoOwner reports whether a step only ends what its job does not want any more, after a stop, a scaling or

@@ -9,19 +9,18 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // Lead is the leader as a duty sees it. cluster.Lead implements it.
 type Lead interface {
-	fsm.Proposer
-	Stale() state.Reader
+	duty.Lead
 	Events() *event.Broker
 }
 
@@ -155,9 +154,11 @@ func (k *keeper) round(ctx context.Context) {
 	}
 	for _, key := range chosen {
 		delete(k.due, key)
-		if err := k.turn(ctx, key); err != nil && ctx.Err() == nil {
-			k.logger.Warn("cannot keep a job, retrying", "project_id", key.ProjectID, "job", key.Job, "error", err)
+		if err := duty.Do(ctx, subjectOf(key), func() error { return k.turn(ctx, key) }); err != nil {
 			k.due[key] = time.Now().Add(retryPause)
 		}
 	}
 }
+
+// subjectOf names a job in the status of a duty.
+func subjectOf(key jobs.Key) string { return "job " + key.Job + " of project " + string(key.ProjectID) }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -34,9 +34,8 @@ func (s *Service) KeepRollouts(ctx context.Context, lead Lead, logger hclog.Logg
 	// A job has one driver at a time, so the calls of a replaced rollout end before the next one plans.
 	var driven sync.Map
 	ended := make(chan struct{}, 1)
-	for ctx.Err() == nil {
-		ws := state.NewWatchSet()
-		for r := range jobs.ActiveRollouts(lead.Stale().Watching(ws)) {
+	duty.Loop{Retry: retryPause, Wake: ended}.Run(ctx, func(round *duty.Round) error {
+		for r := range jobs.ActiveRollouts(round.Watch(lead.Stale())) {
 			if _, taken := driven.LoadOrStore(r.Key, nil); taken {
 				continue
 			}
@@ -51,8 +50,8 @@ func (s *Service) KeepRollouts(ctx context.Context, lead Lead, logger hclog.Logg
 				}
 			})
 		}
-		_ = ws.WaitOr(ctx, ended)
-	}
+		return nil
+	})
 }
 
 // rolloutDriver runs one rollout. It has only timers of its own, so a new leader continues from the state.
@@ -64,10 +63,15 @@ type rolloutDriver struct {
 }
 
 func (d *rolloutDriver) run(ctx context.Context, key jobs.Key, id string) {
-	for pause := leastRolloutPause; ctx.Err() == nil; pause = min(pause+pause/2, mostRolloutPause) {
+	defer duty.Report(ctx, subjectOf(key), nil)
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	pause := leastRolloutPause
+	duty.Loop{Subject: subjectOf(key), Retry: mostRolloutPause}.Run(ctx, func(round *duty.Round) error {
 		r := jobs.GetRollout(d.lead.Stale(), key)
 		if !r.Active() || r.ID != id {
-			return
+			end()
+			return nil
 		}
 		next, err := d.round(ctx, r)
 		if err == nil && ctx.Err() == nil && !reflect.DeepEqual(next, r.RolloutProgress) {
@@ -77,15 +81,13 @@ func (d *rolloutDriver) run(ctx context.Context, key jobs.Key, id string) {
 				d.logger.Info("rollout advanced", "status", next.Stage, "reason", next.Reason)
 			}
 		}
-		if err != nil && ctx.Err() == nil && !structs.IsKind(err, structs.KindConflict) {
-			d.logger.Warn("cannot continue a rollout, retrying", "error", err)
-			pause = mostRolloutPause
+		if err != nil && !structs.IsKind(err, structs.KindConflict) {
+			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-	}
+		round.After(pause)
+		pause = min(pause+pause/2, mostRolloutPause)
+		return nil
+	})
 }
 
 // round takes one step in each region that has one, and returns the progress after them.
@@ -133,7 +135,7 @@ func (d *rolloutDriver) take(ctx context.Context, c *regionCall, step func(conte
 	c.open(d.Transport(c.target.Region), token)
 	began := time.Now()
 	c.Reason = ""
-	err := step(ctx)
+	err := duty.Guard(ctx, func() error { return step(ctx) })
 	if err == nil {
 		*silentSince = time.Time{}
 		return

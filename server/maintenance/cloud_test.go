@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -80,7 +81,7 @@ func inCloud(t *testing.T, memory []int64, test func(*testing.T, *cloud)) {
 	})
 }
 
-func (c *cloud) lead(keep func(context.Context, Lead, hclog.Logger)) {
+func (c *cloud) lead(keep func(context.Context, duty.Lead, hclog.Logger)) {
 	c.duties.Go(func() { keep(c.ctx, c.core, hclog.NewNullLogger()) })
 }
 
@@ -105,7 +106,7 @@ func (l dyingLeader) Propose(ctx context.Context, typ fsm.Type, body []byte) (ui
 
 // leadInTurns gives every proposal of a duty to new leaders: one dies before it commits, and one after. Each
 // leader's proposals arrive a second time under the next one. It returns the committed ones so far.
-func (c *cloud) leadInTurns(keep func(context.Context, Lead, hclog.Logger)) *[]fsm.Item {
+func (c *cloud) leadInTurns(keep func(context.Context, duty.Lead, hclog.Logger)) *[]fsm.Item {
 	sent := new([]fsm.Item)
 	c.duties.Go(func() {
 		for commits := false; c.ctx.Err() == nil; commits = !commits {

@@ -3,11 +3,14 @@ package maintenance
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -119,29 +122,35 @@ func (s *Service) CancelDrain(ctx context.Context, caller policy.Caller, host st
 }
 
 // KeepDrains carries out all drains until ctx ends. Only the leader may call it.
-func (s *Service) KeepDrains(ctx context.Context, lead Lead, logger hclog.Logger) {
-	for ctx.Err() == nil {
-		read, now := state.NewWatchSet(), s.compute.Time()
-		var wake time.Time
-		var acted bool
-		var pause time.Duration
-		for d := range moves.ActiveDrains(lead.Stale().Watching(read)) {
-			t := &turn{rd: lead.Stale().Watching(read), now: now, overdue: d.Deadline != 0 && now >= d.Deadline}
-			wrote, err := t.take(ctx, lead, d.HostID)
-			if acted = acted || wrote; structs.IsChanged(err) {
-				pause = max(pause, pace)
-			} else if err != nil && ctx.Err() == nil {
-				logger.Warn("cannot advance a drain, retrying", "host_id", d.HostID, "error", err)
-				pause = retryPause
-			}
-			if at := time.Now().Add(d.Deadline.Sub(now)); d.Deadline > now && (wake.IsZero() || at.Before(wake)) {
-				wake = at
+func (s *Service) KeepDrains(ctx context.Context, lead duty.Lead, logger hclog.Logger) {
+	log := drainLog{logger: logger, active: map[structs.HostID]string{}}
+	duty.Loop{Pace: pace, Retry: retryPause}.Run(ctx, func(round *duty.Round) error {
+		rd := round.Watch(lead.Stale())
+		log.update(rd)
+		var errs []error
+		for d := range moves.ActiveDrains(rd) {
+			if err := duty.Guard(ctx, func() error { return s.advanceDrain(ctx, lead, round, d) }); err != nil {
+				errs = append(errs, fmt.Errorf("drain of host %s: %w", log.active[d.HostID], err))
 			}
 		}
-		if pause > 0 {
-			sleep(ctx, pause)
-		} else if !acted {
-			await(ctx, read, wake, nil)
-		}
+		return errors.Join(errs...)
+	})
+}
+
+// advanceDrain takes the next step of a drain, and asks for the round of the following one.
+func (s *Service) advanceDrain(ctx context.Context, lead duty.Lead, round *duty.Round, d *moves.Drain) error {
+	now := s.compute.Time()
+	if d.Deadline > now {
+		round.After(d.Deadline.Sub(now))
 	}
+	t := &turn{rd: round.Watch(lead.Stale()), now: now, overdue: d.Deadline != 0 && now >= d.Deadline}
+	wrote, err := t.take(ctx, lead, d.HostID)
+	if structs.IsChanged(err) {
+		round.After(pace)
+		return nil
+	}
+	if wrote && err == nil {
+		round.After(0)
+	}
+	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -147,30 +148,49 @@ func (s *Service) planCycle(ctx context.Context, manual bool) (c *cycle, err err
 
 // KeepBalance runs the cycles of the rebalancer, and follows its moves in every mode, until ctx ends. Only
 // the leader may call it. The first cycle comes after one interval, in which hosts find the leader.
-func (s *Service) KeepBalance(ctx context.Context, lead Lead, logger hclog.Logger) {
-	for last := time.Now(); ctx.Err() == nil; {
-		read, settings := state.NewWatchSet(), s.Settings()
-		acted, err := s.followMoves(ctx, lead, lead.Stale().Watching(read))
-		var due time.Time
-		if settings.Mode != ModeOff {
-			due = last.Add(settings.Interval)
-		}
-		if !acted && !due.IsZero() && !time.Now().Before(due) {
+func (s *Service) KeepBalance(ctx context.Context, lead duty.Lead, logger hclog.Logger) {
+	last := time.Now()
+	duty.Loop{Pace: pace, Retry: retryPause, Wake: s.configured}.Run(ctx, func(round *duty.Round) error {
+		settings := s.Settings()
+		acted, err := s.followMoves(ctx, lead, round.Watch(lead.Stale()))
+		if !acted && settings.Mode != ModeOff && time.Since(last) >= settings.Interval {
 			acted = true
-			if _, err = s.runCycle(ctx, lead, nil); !structs.IsChanged(err) && !structs.IsKind(err, structs.KindBusy) {
-				last = time.Now()
+			err = duty.Guard(ctx, func() error { return s.runLoggedCycle(ctx, lead, logger) })
+			if !structs.IsChanged(err) && !structs.IsKind(err, structs.KindBusy) {
+				// The cycle is not repeated, so its error must outlast the rounds until the next one.
+				duty.Report(ctx, "last cycle", err)
+				last, err = time.Now(), nil
 			}
 		}
 		switch {
-		case err != nil && ctx.Err() == nil:
-			if !structs.IsChanged(err) {
-				logger.Warn("cannot rebalance, retrying", "error", err)
-			}
-			sleep(ctx, retryPause)
-		case !acted:
-			await(ctx, read, due, s.configured)
+		case structs.IsChanged(err):
+			round.After(retryPause)
+		case err != nil:
+			return err
+		case acted:
+			round.After(0)
+		case settings.Mode == ModeOff:
+			duty.Report(ctx, "last cycle", nil)
+		default:
+			round.After(settings.Interval - time.Since(last))
+		}
+		return nil
+	})
+}
+
+// runLoggedCycle runs a cycle of the leader, and logs the moves that run after it.
+func (s *Service) runLoggedCycle(ctx context.Context, p fsm.Proposer, logger hclog.Logger) error {
+	record, err := s.runCycle(ctx, p, nil)
+	if err != nil {
+		return err
+	}
+	for _, m := range record.Moves {
+		if m.Status == moves.MoveRunning {
+			logger.Info("rebalancer is moving an instance", "instance_id", m.InstanceID, "from", m.From.Host,
+				"to", m.To.Host, "reason", m.Reason)
 		}
 	}
+	return nil
 }
 
 // followMoves records the end of one move, or confirms a cold one. It reports whether there was any.

@@ -4,7 +4,6 @@
 package maintenance
 
 import (
-	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,8 +11,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
@@ -33,12 +30,6 @@ func New(core nomadlike.Core, computing *compute.Service, settings Settings) *Se
 	return s
 }
 
-// Lead is the leader as a duty sees it. cluster.Lead implements it.
-type Lead interface {
-	fsm.Proposer
-	Stale() state.Reader
-}
-
 const (
 	// pace is the time in which changes gather before a duty looks at them.
 	pace = 20 * time.Millisecond
@@ -47,25 +38,6 @@ const (
 	// maxReason limits the bytes of a stored error, so that many fit into a log entry.
 	maxReason = 1000
 )
-
-// await returns after a change of what a duty has read, at the time until unless that is zero, or when it
-// can receive from other.
-func await(ctx context.Context, read *state.WatchSet, until time.Time, other <-chan struct{}) {
-	sleep(ctx, pace)
-	if !until.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, until)
-		defer cancel()
-	}
-	_ = read.WaitOr(ctx, other) // the caller checks its own context
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
 
 // refusal reports whether an error is about the request, and not about the cluster or a race.
 func refusal(err error) bool {

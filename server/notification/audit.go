@@ -4,11 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -16,7 +14,6 @@ import (
 // AuditConfig configures an Auditor. Tests set Every and Now.
 type AuditConfig struct {
 	Period instances.UsagePeriod
-	Logger hclog.Logger
 
 	Every time.Duration    // how often to check whether a period has ended; default 10 s
 	Now   func() time.Time // default time.Now
@@ -39,33 +36,12 @@ func NewAuditor(cfg AuditConfig) *Auditor {
 	return &Auditor{cfg}
 }
 
-// AuditCore is the leader's log and state.
-type AuditCore interface {
-	fsm.Proposer
-	Stale() state.Reader
-}
-
 // Start begins the audit; call it when this server becomes leader. It does not block. The returned
 // function stops the audit and waits for it.
-func (a *Auditor) Start(parent context.Context, core AuditCore) (stop func()) {
-	ctx, cancel := context.WithCancel(parent)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		tick := time.NewTicker(a.cfg.Every)
-		defer tick.Stop()
-		for {
-			if err := a.run(ctx, core); err != nil && ctx.Err() == nil {
-				a.cfg.Logger.Warn("usage audit interrupted, retrying", "error", err)
-			}
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return func() { cancel(); <-done }
+func (a *Auditor) Start(parent context.Context, core duty.Lead) (stop func()) {
+	return duty.Go(parent, func(ctx context.Context) {
+		duty.Loop{Every: a.cfg.Every}.Run(ctx, func(*duty.Round) error { return a.run(ctx, core) })
+	})
 }
 
 // auditBatch is the number of hosts reported by one log entry. It bounds the number of
@@ -79,7 +55,7 @@ func (a *Auditor) last() (begin, end structs.Time) {
 }
 
 // run reports the hosts that are still missing in the last period.
-func (a *Auditor) run(ctx context.Context, core AuditCore) error {
+func (a *Auditor) run(ctx context.Context, core duty.Lead) error {
 	r := core.Stale()
 	req := instances.UsageAuditRequest{}
 	req.Begin, req.End = a.last()

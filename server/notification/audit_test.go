@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -72,13 +72,13 @@ func TestAuditResumesOnNextLeader(t *testing.T) {
 	at := &clock{at: time.Date(2026, 3, 1, 10, 0, 0, 0, time.UTC)}
 	auditor := func() *Auditor {
 		return NewAuditor(AuditConfig{Period: instances.UsagePeriod{Unit: instances.UsageHour},
-			Logger: hclog.NewNullLogger(), Every: time.Millisecond, Now: at.now})
+			Every: time.Millisecond, Now: at.now})
 	}
 	done := func() bool {
 		begin, end := auditor().last()
 		return instances.GetUsageAudit(w.core.Stale(), begin, end, "") != nil
 	}
-	lead := func(core AuditCore) func() {
+	lead := func(core duty.Lead) func() {
 		stop := sync.OnceFunc(auditor().Start(t.Context(), core))
 		t.Cleanup(stop)
 		return stop

@@ -13,17 +13,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // Core is the leader's log, state and change stream.
 type Core interface {
-	fsm.Proposer
-	Stale() state.Reader
+	duty.Lead
 	Events() *event.Broker
 }
 
@@ -97,18 +95,8 @@ func (r *Runner) Start(ctx context.Context, core Core) (stop func()) {
 
 // writeCursors writes changed cursors periodically until ctx ends.
 func (r *Runner) writeCursors(ctx context.Context, core Core) {
-	tick := time.NewTicker(r.cfg.CursorEvery)
-	defer tick.Stop()
-	for {
-		if err := r.write(ctx, core); err != nil && ctx.Err() == nil {
-			r.cfg.Logger.Debug("cannot write notification cursors, retrying", "error", err)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+	duty.Loop{Subject: "write the cursors", Every: r.cfg.CursorEvery}.Run(ctx,
+		func(*duty.Round) error { return r.write(ctx, core) })
 }
 
 // write stores the cursors that have changed since the last call, all in one log entry.
@@ -184,7 +172,7 @@ func (w *worker) run(ctx context.Context, core Core) {
 		if !whole {
 			w.recordGap(at, sub.Bookmark())
 		}
-		w.follow(ctx, core, sub)
+		duty.Supervise(ctx, func(ctx context.Context) { w.follow(ctx, core, sub) })
 	}
 }
 
@@ -258,35 +246,25 @@ func (w *worker) deliver(ctx context.Context, list []Notification) bool {
 // for good, and returns false if ctx ends first.
 func (w *worker) deliverWithRetry(ctx context.Context, n *Notification) bool {
 	for attempt := 0; ; attempt++ {
-		err := w.route.Sink.Deliver(ctx, n)
+		err := duty.Do(ctx, "sink "+w.route.Sink.Name(), func() error { return w.route.Sink.Deliver(ctx, n) })
 		switch {
 		case err == nil:
-			if attempt > 0 {
-				w.logger.Info("sink accepts notifications again", "failures", attempt)
-			}
 			w.delivered.Add(1)
 			return true
 		case ctx.Err() != nil:
 			return false
-		case errors.Is(err, ErrRefused):
+		case errors.Is(err, ErrRefused), errors.Is(err, duty.ErrPanic):
 			w.dropped.Add(1)
 			w.logger.Error("notification refused by the sink, dropped", "event_type", n.EventType,
 				"message_id", n.MessageID, "error", err)
 			return true
 		}
 		w.failed.Add(1)
-		if attempt%warnInterval == 0 {
-			w.logger.Warn("notification delivery failed, retrying", "attempts", attempt+1,
-				"event_type", n.EventType, "message_id", n.MessageID, "error", err)
-		}
 		if !w.backoff(ctx, attempt) {
 			return false
 		}
 	}
 }
-
-// warnInterval is the number of failed attempts between two warnings about one notification.
-const warnInterval = 100
 
 // backoff waits before the next attempt. The delay doubles with each failure; the random part
 // spreads the retries of sinks that failed together. It returns false if ctx ended.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"regexp"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -71,7 +72,7 @@ func handlePeer[Req, Resp any](l *Link, method string,
 }
 
 // KeepPointers is the leader's duty of compute.Service. It waits for Serve.
-func (l *Link) KeepPointers(ctx context.Context, leader federation.Leader) {
+func (l *Link) KeepPointers(ctx context.Context, leader duty.Lead) {
 	select {
 	case <-l.ready:
 		l.Compute.Service.KeepPointers(ctx, leader, l.logger.ResetNamed("regions"))

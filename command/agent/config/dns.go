@@ -129,17 +129,19 @@ func (d *DNS) Seconds() uint32 { return uint32(d.TTL / time.Second) }
 // Pushers returns one pusher for each sink.
 func (d *DNS) Pushers(logger hclog.Logger) (all []names.Pusher, err error) {
 	for _, s := range d.RFC2136 {
-		all = append(all, names.Pusher{Zones: s.Zones, Logger: logger.With("rfc2136", s.Name), Sink: names.RFC2136{
-			Address: s.Address, KeyName: s.KeyName, Algorithm: s.Algorithm, Secret: s.Secret, TTL: d.Seconds()}})
+		all = append(all, names.Pusher{Name: "rfc2136 " + s.Name, Zones: s.Zones,
+			Logger: logger.With("rfc2136", s.Name), Sink: names.RFC2136{
+				Address: s.Address, KeyName: s.KeyName, Algorithm: s.Algorithm, Secret: s.Secret, TTL: d.Seconds()}})
 	}
 	for _, s := range d.LDAP {
 		transport, err := trusting(s.CAFile)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, names.Pusher{Zones: s.Zones, Logger: logger.With("ldap", s.Name), Sink: names.LDAP{
-			URL: s.URL, TLS: transport.(*http.Transport).TLSClientConfig, BindDN: s.BindDN, Password: s.Password,
-			BaseDN: s.BaseDN, IPv6: s.IPv6}})
+		all = append(all, names.Pusher{Name: "ldap " + s.Name, Zones: s.Zones,
+			Logger: logger.With("ldap", s.Name), Sink: names.LDAP{
+				URL: s.URL, TLS: transport.(*http.Transport).TLSClientConfig, BindDN: s.BindDN, Password: s.Password,
+				BaseDN: s.BaseDN, IPv6: s.IPv6}})
 	}
 	return all, nil
 }

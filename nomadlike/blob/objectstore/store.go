@@ -26,6 +26,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -104,13 +105,15 @@ func (s *Store) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	every := func(interval time.Duration, what string, work func(context.Context) error) {
 		wg.Go(func() {
-			for failed := false; sleep(ctx, interval); {
+			sleep(ctx, interval)
+			duty.Loop{Subject: what, Retry: interval}.Run(ctx, func(r *duty.Round) error {
 				err := work(ctx)
-				if err != nil && !failed && ctx.Err() == nil && !structs.IsKind(err, structs.KindUnavailable) {
-					s.cfg.Logger.Warn(what+" failed, retrying", "error", err)
+				r.After(interval)
+				if structs.IsKind(err, structs.KindUnavailable) { // the server's health shows that
+					return nil
 				}
-				failed = err != nil
-			}
+				return err
+			})
 		})
 	}
 	every(s.cfg.Interval, "repair of objects", (&keeper{Store: s}).pass)

@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -121,7 +123,13 @@ func (w *worker) work(parent context.Context, leases []Lease) {
 		if len(b.left) == 0 {
 			return
 		}
-		if err := w.round(ctx, b); err != nil {
+		open := b.left // a round shortens the list before it ends
+		err := duty.Guard(ctx, func() error { return w.round(ctx, b) })
+		if errors.Is(err, duty.ErrPanic) {
+			w.isolate(parent, open)
+			return
+		}
+		if err != nil {
 			b.why = err.Error()
 			break
 		}
@@ -129,6 +137,19 @@ func (w *worker) work(parent context.Context, leases []Lease) {
 	if len(b.left) > 0 {
 		w.Logger.Debug("evaluations returned to the broker", "count", len(b.left), "reason", b.why)
 		w.nack(parent, b.left, b.why)
+	}
+}
+
+// isolate follows a panic. It plans each evaluation alone, so that only the one that causes the panic fails.
+func (w *worker) isolate(ctx context.Context, leases []Lease) {
+	w.cache = scheduler.NewCache() // the panic may have interrupted an update
+	if len(leases) == 1 {
+		w.Logger.Error("evaluation causes a panic", "evaluation_id", leases[0].EvaluationID)
+		w.nack(ctx, leases, duty.ErrPanic.Error())
+		return
+	}
+	for _, l := range leases {
+		w.work(ctx, []Lease{l})
 	}
 }
 

@@ -8,8 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -258,4 +260,21 @@ func TestWorkerPauses(t *testing.T) {
 		stop()
 		<-ended
 	})
+}
+
+func TestPanicFailsOnlyItsEvaluation(t *testing.T) {
+	t.Parallel()
+	s := newScript(t)
+	for _, id := range []string{"a", "bad", "c"} {
+		s.want(id, 1)
+	}
+	s.submit = func(_ context.Context, n int) error {
+		if slices.ContainsFunc(s.plans[n], func(p instances.Placement) bool { return p.InstanceID == "bad" }) {
+			panic("bad instance")
+		}
+		return nil
+	}
+	s.work((&duty.Runner{Logger: hclog.NewNullLogger()}).ForServer(t.Context(), "scheduler"))
+	require.Equal(t, []string{"a", "c"}, s.acked)
+	require.Equal(t, []string{"bad"}, s.nacked)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -97,6 +98,10 @@ func (w *Worker) Handle(k *tasks.Kind, funcs map[steps.Name]Func) {
 // running steps and returns.
 func (w *Worker) Run(ctx context.Context, core Core, id structs.ServerID) {
 	defer w.wg.Wait()
+	duty.Supervise(ctx, func(ctx context.Context) { w.claimSteps(ctx, core, id) })
+}
+
+func (w *Worker) claimSteps(ctx context.Context, core Core, id structs.ServerID) {
 	seen := map[subject]sighting{}
 	for ctx.Err() == nil {
 		ws := state.NewWatchSet()
@@ -191,7 +196,7 @@ func (w *Worker) begin(ctx context.Context, core Core, s subject, c steps.Claim,
 	}
 	w.running[s] = owner
 	w.wg.Go(func() {
-		err := w.do(ctx, core, s, c)
+		err := duty.Guard(ctx, func() error { return w.do(ctx, core, s, c) })
 		if err != nil && ctx.Err() == nil {
 			w.opts.Logger.Debug("task not claimed", "kind", s.kind, "subject", s.id, "error", err)
 			wait := w.opts.Lease / 5
@@ -227,7 +232,7 @@ func (w *Worker) do(ctx context.Context, core Core, s subject, c steps.Claim) er
 	held := make(chan struct{})
 	go func() { defer close(held); defer cancel(); w.renewClaim(work, core, t, claimed) }()
 	began := now()
-	err = w.funcs[step{s.kind, t.Step}](work, t)
+	err = duty.Guard(ctx, func() error { return w.funcs[step{s.kind, t.Step}](work, t) })
 	late := errors.Is(work.Err(), context.DeadlineExceeded)
 	lost := work.Err() != nil && !late
 	cancel()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
@@ -222,5 +223,18 @@ func TestServerWithoutRoom(t *testing.T) {
 		time.Sleep(2 * lease)
 		require.Equal(t, int32(1), calls.Load())
 		require.Equal(t, images.ImageTaskSuccess, c.task().Status)
+	})
+}
+
+func TestPanicFailsOnlyItsTask(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, w := newCluster(t), New(Options{Lease: lease})
+		w.Handle(images.ImportTask, map[steps.Name]Func{
+			images.StepImport: func(context.Context, *tasks.Task) error { panic("bad image") }})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		w.Run((&duty.Runner{Logger: w.opts.Logger}).ForServer(ctx, "tasks"), &server{cluster: c}, "a")
+		require.Equal(t, images.ImageTaskFailure, c.task().Status)
 	})
 }

@@ -6,6 +6,8 @@ package importer
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -86,47 +89,37 @@ func (e *Engine) Run(ctx context.Context, core nomadlike.Core) {
 // sweep periodically removes objects that belong to no image from the stores, while this server is
 // the leader.
 func (e *Engine) sweep(ctx context.Context, core nomadlike.Core) {
-	t := time.NewTicker(e.opts.SweepPeriod)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
+	select {
+	case <-time.After(e.opts.SweepPeriod): // a new cluster may still wait for its restore
+	case <-ctx.Done():
+	}
+	duty.Loop{Subject: "remove unreferenced objects", Every: e.opts.SweepPeriod}.Run(ctx, func(*duty.Round) error {
+		var errs []error
 		for _, st := range e.opts.Stores.All() {
 			sw, ok := st.(store.Sweeper)
 			if !ok || !core.Cluster().IsLeader {
 				continue
 			}
 			n, err := sw.Sweep(ctx, core, 0)
-			if err != nil && ctx.Err() == nil {
-				e.log.Warn("unreferenced objects not removed from store, retrying later", "store", st.Info().ID,
-					"error", err)
+			if err != nil {
+				errs = append(errs, fmt.Errorf("store %s: %w", st.Info().ID, err))
 			}
 			if n > 0 {
 				e.log.Info("removed unreferenced objects from store", "store", st.Info().ID, "objects", n)
 			}
 		}
-	}
+		return errors.Join(errs...)
+	})
 }
 
 // reap periodically removes expired records of imports, while this server is the leader.
 func (e *Engine) reap(ctx context.Context, core nomadlike.Core) {
-	t := time.NewTicker(e.opts.Period)
-	defer t.Stop()
-	for {
-		if core.Cluster().IsLeader {
-			if err := reapExpired(ctx, core); err != nil && ctx.Err() == nil {
-				e.log.Debug("expired records of imports not removed, retrying", "error", err)
-			}
+	duty.Loop{Subject: "remove expired records", Every: e.opts.Period}.Run(ctx, func(*duty.Round) error {
+		if !core.Cluster().IsLeader {
+			return nil
 		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+		return reapExpired(ctx, core)
+	})
 }
 
 func reapExpired(ctx context.Context, core nomadlike.Core) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/miekg/dns"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -54,6 +55,7 @@ var (
 
 // Pusher keeps the names in some zones of a sink equal to the published records.
 type Pusher struct {
+	Name   string // of the sink, for errors
 	Sink   Sink
 	Zones  []string // in lower case, with final dots
 	Logger hclog.Logger
@@ -65,26 +67,14 @@ type Pusher struct {
 // Run pushes each change until the context ends. Only the leader calls it.
 func (p Pusher) Run(ctx context.Context, read func() state.Reader) {
 	var compareAt time.Time
-	for pause := pushPause; ctx.Err() == nil; {
+	loop := duty.Loop{Subject: p.Name, Pace: pushPause, Retry: pushPause, MaxRetry: maxPause}
+	loop.Run(ctx, func(r *duty.Round) error {
 		if !time.Now().Before(compareAt) {
 			p.have, p.foreign, compareAt = nil, nil, time.Now().Add(comparePeriod)
 		}
-		changes := state.NewWatchSet()
-		err := p.round(ctx, read().Watching(changes))
-		if err == nil {
-			pause = pushPause
-			wait, cancel := context.WithDeadline(ctx, compareAt)
-			_ = changes.Wait(wait)
-			cancel()
-		} else if ctx.Err() == nil {
-			pause = min(2*pause, maxPause)
-			p.Logger.Warn("cannot push names, retrying", "in", pause, "error", err)
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-	}
+		r.After(time.Until(compareAt))
+		return p.round(ctx, r.Watch(read()))
+	})
 }
 
 // round makes the sink agree with a state. A zone or name that fails does not hold up the others.

@@ -24,6 +24,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
@@ -102,7 +103,8 @@ func testSink(t *testing.T, d *daemon, sink, wrong Sink, lookup func(host string
 	c, log := newCluster(t), &logBuffer{}
 	lead := func(s Sink) (stop func()) {
 		p := Pusher{Sink: s, Zones: []string{"example.org."}, Logger: hclog.New(&hclog.LoggerOptions{Output: log})}
-		return background(t, func(ctx context.Context) { p.Run(ctx, c.core.Stale) })
+		runner := &duty.Runner{Logger: p.Logger}
+		return background(t, func(ctx context.Context) { p.Run(runner.ForLeader(ctx, "dns"), c.core.Stale) })
 	}
 	has := func(host string, want ...string) {
 		t.Helper()
@@ -119,7 +121,7 @@ func testSink(t *testing.T, d *daemon, sink, wrong Sink, lookup func(host string
 	c.add("web", "fd00::5")
 	c.add("mail", "10.0.0.25")
 	stop := lead(wrong)
-	logs("cannot push names", 0)
+	logs("duty failed", 0)
 	stop()
 	has("web")
 
@@ -143,7 +145,7 @@ func testSink(t *testing.T, d *daemon, sink, wrong Sink, lookup func(host string
 	d.stop()
 	before := len(log.String())
 	c.remove("10.0.0.8")
-	logs("cannot push names", before)
+	logs("duty failed", before)
 	d.start()
 	has("web", "10.0.0.5", "10.0.0.6")
 	has("new")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -30,12 +31,6 @@ const (
 	releaseBatch = 100
 )
 
-// Proposer is the part of the leader that the Keeper needs.
-type Proposer interface {
-	fsm.Proposer
-	Stale() state.Reader
-}
-
 // Keeper makes Neutron and the state agree. Only the leader has one.
 type Keeper struct {
 	client *Client
@@ -48,7 +43,7 @@ func (c *Client) NewKeeper() *Keeper { return &Keeper{client: c, healed: c.now()
 
 // Round deletes ports that are no longer needed, and reads the ports of some instances again if it
 // is time for that. An error is no reason to stop: the next round tries again.
-func (k *Keeper) Round(ctx context.Context, p Proposer) error {
+func (k *Keeper) Round(ctx context.Context, p duty.Lead) error {
 	err := k.release(ctx, p)
 	if now := k.client.now(); now.Sub(k.healed) >= healPeriod {
 		k.healed = now
@@ -58,7 +53,7 @@ func (k *Keeper) Round(ctx context.Context, p Proposer) error {
 }
 
 // release deletes the ports of released devices, and then the devices.
-func (k *Keeper) release(ctx context.Context, p Proposer) error {
+func (k *Keeper) release(ctx context.Context, p duty.Lead) error {
 	var late, gone []string
 	var errs []error
 	n := 0
@@ -139,7 +134,7 @@ func (c *Client) releaseDevice(ctx context.Context, r state.Reader, d *networks.
 }
 
 // heal reads the ports of the next instances again.
-func (k *Keeper) heal(ctx context.Context, p Proposer) error {
+func (k *Keeper) heal(ctx context.Context, p duty.Lead) error {
 	var batch []*networks.ExternalDevice
 	for d := range networks.ExternalDevicesFrom(p.Stale(), k.after) {
 		if d.State == networks.ExternalConnected && d.ID > k.after {
@@ -171,7 +166,7 @@ func (c *Client) Refresh(ctx context.Context, core nomadlike.Core, ids ...struct
 	return c.refresh(ctx, core, devices)
 }
 
-func (c *Client) refresh(ctx context.Context, p Proposer, devices []*networks.ExternalDevice) error {
+func (c *Client) refresh(ctx context.Context, p duty.Lead, devices []*networks.ExternalDevice) error {
 	if len(devices) == 0 {
 		return nil
 	}
@@ -212,7 +207,7 @@ func (c *Client) refresh(ctx context.Context, p Proposer, devices []*networks.Ex
 
 // settle writes the new descriptions of a device's ports. If a port was deleted in Neutron, it
 // begins to detach the interface, as Nova does.
-func (c *Client) settle(ctx context.Context, p Proposer, d *networks.ExternalDevice,
+func (c *Client) settle(ctx context.Context, p duty.Lead, d *networks.ExternalDevice,
 	found map[structs.PortID]*networks.ExternalPort) error {
 	var ports []networks.ExternalPort
 	for _, old := range d.Ports {
@@ -233,7 +228,7 @@ func (c *Client) settle(ctx context.Context, p Proposer, d *networks.ExternalDev
 
 // detachDeleted begins to detach an interface whose port was deleted. It returns false if no guest
 // can have the interface.
-func (c *Client) detachDeleted(ctx context.Context, p Proposer, d *networks.ExternalDevice,
+func (c *Client) detachDeleted(ctx context.Context, p duty.Lead, d *networks.ExternalDevice,
 	port structs.PortID) (bool, error) {
 	ins := instances.GetInstance(p.Stale(), structs.InstanceID(d.ID))
 	if ins == nil || ins.HostID == "" {

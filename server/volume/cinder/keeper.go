@@ -3,11 +3,12 @@ package cinder
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -27,16 +28,10 @@ const (
 	healPeriod = time.Second
 )
 
-// Leader is the part of the leader that the Keeper needs. Its proposals fail on any other server.
-type Leader interface {
-	fsm.Proposer
-	Stale() state.Reader
-}
-
 // Keeper makes Cinder agree with the state. Only the leader has one.
 type Keeper struct {
 	client  *Client
-	leader  Leader
+	leader  duty.Lead
 	workers sync.WaitGroup
 
 	healedAt structs.Time
@@ -56,7 +51,7 @@ type retry struct {
 }
 
 // NewKeeper returns a Keeper.
-func (c *Client) NewKeeper(l Leader) *Keeper {
+func (c *Client) NewKeeper(l duty.Lead) *Keeper {
 	return &Keeper{client: c, leader: l, healedAt: c.now(), busy: map[structs.VolumeID]bool{},
 		retries: map[structs.AttachmentID]retry{}}
 }
@@ -64,16 +59,10 @@ func (c *Client) NewKeeper(l Leader) *Keeper {
 // Run settles disks until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	defer k.workers.Wait()
-	tick := time.NewTicker(roundPeriod)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			k.dispatch(ctx)
-		case <-ctx.Done():
-			return
-		}
-	}
+	duty.Loop{Every: roundPeriod}.Run(ctx, func(*duty.Round) error {
+		k.dispatch(ctx)
+		return nil
+	})
 }
 
 // Round does the work that is due, and waits for it. It is for tests, which do not call Run.
@@ -89,7 +78,7 @@ func (k *Keeper) dispatch(ctx context.Context) {
 	rd, now := k.leader.Stale(), k.client.now()
 	for id := range k.retries {
 		if volumes.GetExternalDisk(rd, id) == nil {
-			delete(k.retries, id)
+			k.forget(ctx, id)
 		}
 	}
 	for d := range volumes.OpenExternalDisks(rd) {
@@ -125,26 +114,33 @@ func (k *Keeper) start(ctx context.Context, d *volumes.ExternalDisk) {
 	k.busy[d.VolumeID] = true
 	k.workers.Go(func() {
 		s := &settlement{leader: k.leader, stored: d, disk: d.Copy()}
-		err := s.run(ctx, k.client)
+		err := duty.Guard(ctx, func() error { return s.run(ctx, k.client) })
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		delete(k.busy, d.VolumeID)
 		if err == nil || ctx.Err() != nil {
-			delete(k.retries, d.ID)
+			k.forget(ctx, d.ID)
 			return
 		}
-		k.postpone(s.stored, err)
+		k.postpone(ctx, s.stored, err)
 	})
 }
 
 // postpone notes when a disk is tried again. The caller holds mu.
-func (k *Keeper) postpone(d *volumes.ExternalDisk, err error) {
+func (k *Keeper) postpone(ctx context.Context, d *volumes.ExternalDisk, err error) {
 	pause := min(max(2*k.retries[d.ID].pause, minPause), maxPause)
 	if errors.Is(err, errBusy) {
 		pause = min(pause, busyPause)
 	} else if !errors.Is(err, errChanged) {
-		k.client.cfg.Logger.Warn("cannot settle a volume in Cinder, retrying", "volume_id", d.VolumeID,
-			"instance_id", d.InstanceID, "in", pause, "error", err)
+		duty.Report(ctx, subjectOf(d.ID), fmt.Errorf("volume %s of instance %s: %w", d.VolumeID, d.InstanceID, err))
 	}
 	k.retries[d.ID] = retry{at: k.client.now().Add(pause), pause: pause, index: d.ModifyIndex}
 }
+
+// forget drops the pause and the error of a disk. The caller holds mu.
+func (k *Keeper) forget(ctx context.Context, id structs.AttachmentID) {
+	delete(k.retries, id)
+	duty.Report(ctx, subjectOf(id), nil)
+}
+
+func subjectOf(id structs.AttachmentID) string { return "attachment " + string(id) }

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -21,7 +22,7 @@ var (
 // settlement is one attempt to make Cinder agree with a disk. It begins with what Cinder has, so it may
 // follow an attempt that has ended anywhere.
 type settlement struct {
-	leader Leader
+	leader duty.Lead
 	api    *API
 	stored *volumes.ExternalDisk // as the state has it
 	disk   *volumes.ExternalDisk // a copy with the results so far

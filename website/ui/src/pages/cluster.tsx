@@ -92,23 +92,27 @@ function Members({ members }: { members: Loaded<Member[]> }) {
 
 /** Only the leader knows its duties, and any server may be answering. */
 function Duties({ self, members = [] }: { self: Self; members?: Member[] }) {
+  const failures = self.duties
+    .filter(({ last_error }) => last_error)
+    .map(({ name, last_error }) => (
+      <p key={name} class="notice warn">
+        <strong>{name}</strong>: {last_error}
+      </p>
+    ));
   if (!self.leader) {
     const { name, tags } = members.find((member) => member.tags.id === self.leader_id) ?? {};
     return (
-      <Empty text="This server does not lead, and only the leader shows its duties.">
-        {tags?.http?.match(/^https?:/) && <a href={tags.http + href("cluster")}>Open this page on {name}</a>}
-      </Empty>
+      <>
+        {failures}
+        <Empty text="This server does not lead, and only the leader shows its duties.">
+          {tags?.http?.match(/^https?:/) && <a href={tags.http + href("cluster")}>Open this page on {name}</a>}
+        </Empty>
+      </>
     );
   }
   return (
     <>
-      {self.duties
-        .filter(({ last_error }) => last_error)
-        .map(({ name, last_error }) => (
-          <p key={name} class="notice warn">
-            <strong>{name}</strong>: {last_error}
-          </p>
-        ))}
+      {failures}
       <ul class="duties">
         {self.duties.map(({ name, running, last_error }) => (
           <li key={name}>

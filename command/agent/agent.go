@@ -330,7 +330,7 @@ func (a *agent) newServer() error {
 		KeepFinished: keepFinished, HeartbeatInterval: s.HeartbeatInterval, Raft: consensus.Tuning{
 			SnapshotThreshold: uint64(s.RaftSnapshotThreshold),
 			SnapshotInterval:  s.RaftSnapshotInterval, TrailingLogs: uint64(s.RaftTrailingLogs),
-			Multiplier: s.RaftMultiplier, LogStore: s.RaftLogStore},
+			Multiplier: s.RaftMultiplier, LogStore: s.RaftLogStore, SkipEntries: s.RaftSkipEntries},
 		Logger: a.logger}
 	cfg.ImageCopies, cfg.ImageVerify = s.Image.Copies, s.Image.VerifyInterval
 	cfg.DeadServerAfter, cfg.RootKeyFile = s.DeadServerAfter, a.config.RootKeyFile()

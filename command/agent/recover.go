@@ -35,7 +35,8 @@ func RecoverRaft(ctx context.Context, c *config.Config) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return consensus.Recover(dir, c.RootKeyFile(), consensus.Peer{ID: structs.ServerID(id), Addr: c.RPC.Advertise})
+	return consensus.Recover(dir, c.RootKeyFile(), consensus.Peer{ID: structs.ServerID(id), Addr: c.RPC.Advertise},
+		c.Server.RaftSkipEntries...)
 }
 
 // checkOthersStopped fails if another server answers. The recovered server would become its leader,

@@ -253,6 +253,9 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.probeLeader)
 	s.goRun(s.watchPeers)
 	s.goRun(s.runStateChecks)
+	if len(s.cfg.Raft.SkipEntries) > 0 {
+		s.goDuty("skipped-entries", s.dropSkipped)
+	}
 	s.goDuty("tasks", func(ctx context.Context) { s.taskWorker().Run(ctx, s, s.cfg.ID) })
 	for n := range max(1, s.cfg.Workers) {
 		s.goDuty("scheduler", func(ctx context.Context) { s.runWorker(ctx, n) })

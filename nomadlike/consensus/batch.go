@@ -91,6 +91,9 @@ func (n *Node) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, 
 				"of the newest one", typ)
 	}
 	p := &proposal{fsm.Item{Type: typ, Body: body}, make(chan proposed, 1)}
+	if err := n.refuseIfPanics(p.item); err != nil {
+		return 0, nil, err
+	}
 	if !n.batch.enqueue(p) {
 		return 0, nil, structs.Errorf(structs.KindUnavailable,
 			"the leader is overloaded, nothing was changed: try again")

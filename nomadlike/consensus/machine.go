@@ -19,6 +19,7 @@ type machine struct {
 	onRestore    func(uint64)
 	onCheckpoint func(state.Reader)
 	mayDump      func(state.Reader) bool
+	skip         skipList
 	growth       growthMeter
 	// pace, if set, wraps the writer of a snapshot.
 	pace func(io.Writer) io.Writer
@@ -26,7 +27,7 @@ type machine struct {
 
 func newMachine(cfg Config) *machine {
 	return &machine{store: cfg.Store, logger: cfg.Logger, onRestore: cfg.OnRestore, onCheckpoint: cfg.OnCheckpoint,
-		mayDump: cfg.MayDump}
+		mayDump: cfg.MayDump, skip: cfg.SkipEntries}
 }
 
 // commandsPerTxn is the number of commands after which a transaction takes no further entry. A
@@ -39,6 +40,7 @@ func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // ApplyBatch applies several log entries in few transactions. Readers see all changes of an entry
 // or none.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+	defer m.explainPanic(m.store.Snapshot(), logs)
 	out := make([]any, len(logs))
 	tx, commands := m.store.Begin(m.store.Index()), 0
 	for i, l := range logs {
@@ -50,6 +52,10 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			tx, commands = m.store.Begin(m.store.Index()), 0
 		}
 		m.growth.applied(l)
+		if m.skip.has(l) {
+			out[i] = m.skipEntry(tx, l)
+			continue
+		}
 		results := fsm.Apply(tx, l.Index, l.Data)
 		out[i], commands = results, commands+len(results)
 		if m.onCheckpoint != nil && slices.ContainsFunc(results, isCheckpoint) {

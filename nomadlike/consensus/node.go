@@ -51,6 +51,7 @@ type Tuning struct {
 	TrailingLogs      uint64        // entries kept after a snapshot for slow followers; default: see adaptTrailing
 	Multiplier        int           // factor for election and heartbeat timeouts on slow machines; default 1
 	LogStore          string        // StoreBolt or StoreWAL; default: the present one, or bolt
+	SkipEntries       []string      // ids of entries that panic; the same on all servers
 	Storage           Storage       // only for the simulator; default: files in Config.DataDir
 }
 
@@ -86,6 +87,10 @@ type Node struct {
 	hasState  bool // see HasState
 	dataDir   string
 	closed    func() error // calls shutdown once
+
+	logger   hclog.Logger
+	skip     skipList
+	trailing sync.Mutex // held while TrailingLogs is changed
 
 	growth *growthMeter
 	cancel context.CancelFunc // ends a snapshot and the loops
@@ -140,7 +145,7 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	rc.NoLegacyTelemetry = true
 	_, rc.NoSnapshotRestoreOnStart = st.snaps.(*fileSnapshots) // openStores has restored it
 	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.logs, files: st.closer, keys: st.keys,
-		disk: newDisk(cfg.Logger.Named("raft"))}
+		disk: newDisk(cfg.Logger.Named("raft")), logger: cfg.Logger, skip: cfg.SkipEntries}
 	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
 	var err error
 	if n.hasState, err = st.hasState(); err != nil {

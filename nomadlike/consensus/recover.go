@@ -14,8 +14,8 @@ import (
 
 // Recover makes the stopped server with the data in dataDir the only member of its cluster, and
 // returns the index of its state. All entries of its log count as committed afterwards, because it
-// cannot know which of them the lost majority had acknowledged.
-func Recover(dataDir, rootKeyFile string, self Peer) (index uint64, err error) {
+// cannot know which of them the lost majority had acknowledged. skip is Tuning.SkipEntries.
+func Recover(dataDir, rootKeyFile string, self Peer, skip ...string) (index uint64, err error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "raft")); err != nil {
 		return 0, fmt.Errorf("no Raft data to recover: %w", err)
 	}
@@ -38,13 +38,23 @@ func Recover(dataDir, rootKeyFile string, self Peer) (index uint64, err error) {
 		return 0, fmt.Errorf("the server of %s was still catching up and has only a part of the state: recover "+
 			"another server, or restore a backup", dataDir)
 	}
+	pending, _ := st.stable.GetUint64(recoveredKey) // a missing key is an error
+	defer func() {
+		switch cause := recover().(type) {
+		case nil:
+		case entryPanic: // Raft has written nothing yet
+			err = errors.Join(fmt.Errorf("nothing was changed: %w", cause), st.stable.SetUint64(recoveredKey, pending))
+		default:
+			panic(cause)
+		}
+	}()
 	if err := st.stable.SetUint64(recoveredKey, 1); err != nil {
 		return 0, err
 	}
 	rc := raft.DefaultConfig()
 	rc.LocalID, rc.Logger = raft.ServerID(self.ID), logger
 	addr, transport := raft.NewInmemTransport(raft.ServerAddress(self.Addr)) // only encodes the address
-	m := &machine{store: state.NewStore(), logger: logger}
+	m := &machine{store: state.NewStore(), logger: logger, skip: skip}
 	members := raft.Configuration{Servers: []raft.Server{{ID: rc.LocalID, Address: addr}}}
 	if err := raft.RecoverCluster(rc, m, st.logs, st.stable, st.snaps, transport, members); err != nil {
 		return 0, fmt.Errorf("cannot recover %s: %w", dataDir, err)

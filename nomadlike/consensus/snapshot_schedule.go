@@ -154,6 +154,8 @@ func (n *Node) scheduleSnapshots(ctx context.Context, interval time.Duration) {
 // adaptTrailing sets the number of entries that the next compaction keeps. Without those that follow
 // a snapshot in transit, its follower would need the next snapshot, and so on while the load lasts.
 func (n *Node) adaptTrailing() {
+	n.trailing.Lock()
+	defer n.trailing.Unlock()
 	c := n.raft.ReloadableConfig()
 	// The log grows until the next call, by less than defaultTrailing.
 	want := max(n.growth.get().trailing(), n.transport.transfers.needed(n.raft.LastIndex())+defaultTrailing)

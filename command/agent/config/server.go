@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 )
 
 // Server is the server block: the control plane.
@@ -69,6 +71,9 @@ type Server struct {
 	// Store of the Raft log: `bolt`, or `wal`. A server converts its log when it
 	// starts: see [The log store](operating.md#the-log-store).
 	RaftLogStore string `hcl:"raft_log_store,optional" default:"bolt"`
+	// Log entries that the server leaves out because they panic. It must be the same on every server: see
+	// [A log entry stops the servers](recovery.md#a-log-entry-stops-the-servers).
+	RaftSkipEntries []string `hcl:"raft_skip_entries,optional"`
 	// Factor for Raft's timeouts on slow machines.
 	RaftMultiplier int `hcl:"raft_multiplier,optional" default:"1" min:"1" max:"10"`
 	// Growth of the heap between two garbage collections, in percent of the live heap. `GOGC` in the
@@ -194,6 +199,11 @@ func (r *resolver) server() {
 	if s.HeartbeatInterval > s.LeaseTTL/2 {
 		r.errorf("server.heartbeat_interval", "invalid interval %s (want at most %s, half of lease_ttl: otherwise one "+
 			"lost heartbeat ends a lease)", s.HeartbeatInterval, s.LeaseTTL/2)
+	}
+	for _, id := range s.RaftSkipEntries {
+		if _, err := consensus.ParseEntryID(id); err != nil {
+			r.errorf("server.raft_skip_entries", "%v", err)
+		}
 	}
 	if s.RaftLogStore != "bolt" && s.RaftLogStore != "wal" {
 		r.errorf("server.raft_log_store", `invalid store %q (want "bolt" or "wal")`, s.RaftLogStore)

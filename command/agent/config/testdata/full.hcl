@@ -29,6 +29,7 @@ server {
   raft_snapshot_threshold = 100
   raft_trailing_logs      = 200
   raft_log_store          = "wal"
+  raft_skip_entries       = ["1234-9f3a1c22"]
   raft_multiplier         = 5
   gc_percent              = 150
   memory_limit_mib        = 4096

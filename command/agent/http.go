@@ -16,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/jobfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/aws"
 	"github.com/kilonova-cloud/kilonova/server/compute"
@@ -195,9 +196,12 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			ReadJob:       jobfile.ReadPlain,
 			Metrics:       scrape,
 			History:       &a.history,
+			LostObjects:   a.objects.Load().Lost,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),
 			Notifications: notificationSettings(a.config.Server.Notifications)}}
+	registry.MustRegister(gauges.Collector(a.jobs.Metrics), gauges.Collector(a.maintenance.Metrics),
+		gauges.Collector(a.regions.Metrics), gauges.Collector(a.objects.Load().Metrics))
 	if a.glance == nil {
 		parts.Image = images
 	}

@@ -43,6 +43,7 @@ func (s *Server) leaderDuties() []leaderDuty {
 		{"state-checks", s.startStateChecks},
 		{gatewayDuty, periodic(10*time.Second, s.signals.of(gatewayDuty), s.placeGateways)},
 		{"volume-repair", periodic(10*time.Second, nil, s.repairVolumes)},
+		{"volume-stores", periodic(5*time.Second, nil, (&storeLog{logger: s.logger, state: s.Stale}).run)},
 		{"reclaimer", periodic(time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", periodic(time.Minute, nil, s.offloadShelved)},
 		{"resize-confirmer", periodic(timeoutPeriod, nil, func(ctx context.Context) error {

@@ -6,9 +6,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
@@ -40,14 +42,15 @@ var (
 	metricStoreFree     = newDesc("volume_store_free_bytes", "Free room of a volume store.", "host", "store")
 	metricStorePromised = newDesc("volume_store_promised_bytes", "Sum of the sizes of the volumes in a store.", "host",
 		"store")
+	metricStoreUp = newDesc("volume_store_up", "0 while a store is down or reports a problem.", "host", "store")
+
+	metricBackup = newDesc("backup_timestamp_seconds", "Time of the last backup of the state; 0 without one.")
 
 	metricObjects     = newDesc("objects", "Objects and parts in a project's buckets, as quotas count them.", "project")
 	metricObjectBytes = newDesc("object_bytes", "Bytes in a project's buckets.", "project")
 )
 
-func newDesc(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc("kilonova_"+name, help, labels, nil)
-}
+var newDesc = gauges.New
 
 // Collector returns a collector that reads the metrics from the server at each scrape.
 func (s *Server) Collector() prometheus.Collector { return collector{s} }
@@ -59,7 +62,8 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{metricLeader, metricApplied, metricCommit, metricTerm, metricPeers,
 		metricContact, metricDisk, metricHealthy, metricClock, metricHosts, metricInstances, metricActive,
 		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages,
-		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised, metricObjects, metricObjectBytes} {
+		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised, metricObjects, metricObjectBytes,
+		metricStoreUp, metricBackup} {
 		ch <- d
 	}
 }
@@ -70,9 +74,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	s := c.s
-	gauge(metricLeader, oneIf(s.isEstablished()))
-	gauge(metricDisk, oneIf(s.node.DiskError() != nil))
-	gauge(metricHealthy, oneIf(s.condition() == nil))
+	gauge(metricLeader, gauges.OneIf(s.isEstablished()))
+	gauge(metricDisk, gauges.OneIf(s.node.DiskError() != nil))
+	gauge(metricHealthy, gauges.OneIf(s.condition() == nil))
 	gauge(metricClock, time.Duration(s.clockOffset.Load()).Seconds())
 	if at := s.node.LastContact(); !s.node.IsLeader() && !at.IsZero() {
 		gauge(metricContact, time.Since(at).Seconds())
@@ -132,6 +136,7 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 		pending++
 	}
 	gauge(metricPending, float64(pending))
+	gauge(metricBackup, backups.Last(r).Sub(0).Seconds())
 }
 
 func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...string)) {
@@ -148,16 +153,12 @@ func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...str
 		gauge(metricObjects, float64(used.Objects), string(project))
 		gauge(metricObjectBytes, float64(used.Bytes), string(project))
 	}
+	for s := range volumes.Stores(r) {
+		gauge(metricStoreUp, gauges.OneIf(storeProblem(s) == ""), s.Host, s.Name)
+	}
 	for s := range volumes.Pools(r) {
 		gauge(metricStoreSize, float64(s.TotalGiB<<30), s.Host, s.Name)
 		gauge(metricStoreFree, float64(s.FreeGiB<<30), s.Host, s.Name)
 		gauge(metricStorePromised, float64(s.PromisedGiB<<30), s.Host, s.Name)
 	}
-}
-
-func oneIf(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
 }

@@ -20,7 +20,7 @@ func TestMetricsOfVolumes(t *testing.T) {
 		Spec: volumes.Spec{ID: "v", ProjectID: "p", TypeID: volumes.DefaultTypeID, SizeGiB: 3}})
 	require.NoError(t, err)
 	got := map[*prometheus.Desc]map[string]float64{metricVolumes: {}, metricStoreSize: {}, metricStoreFree: {},
-		metricStorePromised: {}}
+		metricStorePromised: {}, metricStoreUp: {}}
 	collectVolumes(core.Stale(), func(d *prometheus.Desc, v float64, labels ...string) {
 		prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...) // checks the labels
 		got[d][fmt.Sprint(labels)] = v
@@ -29,4 +29,5 @@ func TestMetricsOfVolumes(t *testing.T) {
 		"[empty]": 0}, got[metricVolumes])
 	require.Equal(t, map[string]float64{"[h1 local]": 3 << 30}, got[metricStorePromised])
 	require.Equal(t, map[string]float64{"[h1 local]": 1000 << 30}, got[metricStoreFree])
+	require.Equal(t, map[string]float64{"[h1 local]": 1}, got[metricStoreUp])
 }

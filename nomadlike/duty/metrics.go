@@ -1,17 +1,17 @@
 package duty
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
 
-var (
-	metricRounds   = newDesc("rounds_total", "Rounds of a duty on this server.")
-	metricFailures = newDesc("failures_total", "Rounds of a duty that have failed.")
-	metricPanics   = newDesc("panics_total", "Panics in a duty.")
-	metricFailing  = newDesc("failing", "Parts of a duty, such as jobs, whose last round has failed.")
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 )
 
-func newDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("kilonova_duty_"+name, help, []string{"duty"}, nil)
-}
+var (
+	metricRounds   = gauges.New("duty_rounds_total", "Rounds of a duty on this server.", "duty")
+	metricFailures = gauges.New("duty_failures_total", "Rounds of a duty that have failed.", "duty")
+	metricPanics   = gauges.New("duty_panics_total", "Panics in a duty.", "duty")
+	metricFailing  = gauges.New("duty_failing", "Parts of a duty, such as jobs, whose last round has failed.", "duty")
+)
 
 // Describe implements prometheus.Collector.
 func (r *Runner) Describe(ch chan<- *prometheus.Desc) {

@@ -13,6 +13,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges/gaugestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -224,6 +226,7 @@ func TestBrakes(t *testing.T) {
 		c.pass(3 * time.Hour)
 		require.Len(t, c.migrations(), maxFailures, "none is tried cold")
 		require.Contains(t, rests(), "3 moves have failed in a row")
+		require.Contains(t, gaugestest.Lines(gauges.Collector(c.Metrics)), `rebalance_stopped{zone="a"} 1`)
 		require.Contains(t, c.last().Zones[0].LastError, "the live migration failed")
 		c.fail = nil
 		_, err := c.ResumeRebalance(ctx, root)

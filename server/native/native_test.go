@@ -165,6 +165,7 @@ func TestAccess(t *testing.T) {
 		{"/agent/self", 401, 403, 200}, {"/agent/members", 401, 403, 200}, {"/agent/health", 200, 200, 200},
 		{"/status/leader", 401, 403, 200}, {"/status/peers", 401, 403, 200},
 		{"/operator/raft/peers", 401, 403, 200}, {"/hosts", 401, 403, 200}, {"/hosts/" + host, 401, 403, 200},
+		{"/operator/lost-objects", 401, 403, 200},
 		{"/operator/snapshot", 401, 403, -1}, // has the secrets; see TestSnapshot
 		{"/hosts/node1", 401, 403, 200}, {"/hosts/nosuch", 401, 403, 404},
 		{"/ports/" + testPort, 401, 403, 200}, {"/ports/nosuch", 401, 403, 404},

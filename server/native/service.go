@@ -10,12 +10,14 @@ package native
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -54,6 +56,8 @@ type Options struct {
 	Keys func() (map[string][]byte, error)
 	// Notifications configures the notifications in the event stream.
 	Notifications notification.Settings
+	// LostObjects is objectstore.Store.Lost; nil has none.
+	LostObjects func(context.Context) ([]objectstore.LostObject, error)
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices
 	// History answers /history; nil has no points. The caller runs it.
@@ -114,6 +118,8 @@ func (s *service) routes() []httpapi.Route {
 			Handler: checkState},
 		{Method: http.MethodPost, Path: "/operator/root-key/rotate", Rule: admin("kilonova:operator:root_key:rotate"),
 			Handler: rotateRootKey},
+		{Method: get, Path: "/operator/lost-objects", Rule: admin("kilonova:operator:lost_objects"),
+			Handler: s.lostObjects},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true, Audited: true},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),

@@ -36,6 +36,9 @@ func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
 	r.Writer.Header().Set("Content-Type", "application/octet-stream")
 	r.Writer.Header().Set("Cache-Control", "no-store")
 	_, err = r.Writer.Write(file)
+	if err == nil {
+		backup.Record(r.Context(), r.Core, time.Now())
+	}
 	return httpapi.Written, err
 }
 

@@ -3,9 +3,11 @@ package native
 import (
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
@@ -17,6 +19,7 @@ func TestSnapshot(t *testing.T) {
 		return w.request(t.Context(), http.MethodPut, path+query, token, file).StatusCode
 	}
 	_, idle, _ := w.get(path, "admin")
+	require.WithinDuration(t, time.Now(), backups.Last(w.core.Stale()).Time(), time.Minute)
 	id := w.create("p1", "building")
 	_, busy, _ := w.get(path, "admin")
 	for token, want := range map[string]int{"": 401, "p1": 403} {

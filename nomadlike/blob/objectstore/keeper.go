@@ -281,12 +281,16 @@ func (k *keeper) repair(ctx context.Context) {
 
 func (k *keeper) setStatus() {
 	status := structs.ImagesComplete
-	for _, l := range k.missing {
+	var lost []objects.BlobID
+	for id, l := range k.missing {
+		if l.status == structs.ImagesComplete { // see copyBlob
+			lost = append(lost, id)
+		}
 		if status != structs.ImagesCopying && l.status != structs.ImagesComplete {
 			status = l.status
 		}
 	}
-	k.progress.Store(&progress{k.members, status})
+	k.progress.Store(&progress{k.members, status, lost})
 }
 
 // copyBlob reads a blob from all servers, so that copies with damage in different places make a good one. If that

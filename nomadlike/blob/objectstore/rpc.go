@@ -62,6 +62,7 @@ var errRequest = structs.Errorf(structs.KindInvalid, "invalid request for object
 func (s *Store) Register(r *rpc.Server) {
 	rpc.Handle(r, "Object.Store", rpc.ServerOnly, s.rpcStore)
 	rpc.Handle(r, "Object.Keeps", rpc.ServerOnly, s.rpcKeeps)
+	rpc.HandleStream(r, "Object.Lost", rpc.ServerOnly, s.rpcLost)
 	rpc.HandleStream(r, "Object.Read", rpc.ServerOnly, s.rpcRead)
 }
 

@@ -139,6 +139,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 type progress struct {
 	voters []nomadlike.Peer
 	status structs.ImageCopies
+	lost   []objects.BlobID // those of its share that no server has
 }
 
 // Status reports whether this server had its share of the blobs when it last looked.

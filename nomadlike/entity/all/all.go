@@ -7,6 +7,7 @@ import (
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/authorities"
+	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	_ "github.com/kilonova-cloud/kilonova/nomadlike/entity/images"

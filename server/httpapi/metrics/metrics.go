@@ -49,5 +49,6 @@ func (p *Prometheus) Observe(service, route, method string, status int, took tim
 
 // Handler writes what a registry has gathered, for native.Options.Metrics.
 func Handler(g prometheus.Gatherer) http.Handler {
-	return promhttp.HandlerFor(g, promhttp.HandlerOpts{})
+	// A collector that fails at one bad record must not hide the other metrics.
+	return promhttp.HandlerFor(g, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 }

@@ -652,6 +652,8 @@ export interface Job {
   next_launch?: Time;
   /** Rollout is set if a rollout has made the last submission. */
   rollout?: RolloutMark;
+  /** Warnings says which of its versions cannot be built, and why. Lists and stale reads have none. */
+  warnings?: string[];
   /** Index is the log index of the answer, for WatchJob. */
   index?: number;
 }
@@ -833,6 +835,9 @@ export interface GroupPlan {
   reason?: string;
   /** new instances on each, for administrators */
   hosts?: Record<string, number>;
+  /** Losses names what slots would lose beyond what the changes of the file say, such as a volume that a user
+   * has attached. */
+  losses?: string[];
 }
 
 /** RolloutSpec is a job file with a block multiregion, evaluated for each region. */
@@ -1074,6 +1079,15 @@ export interface JoinToken {
   token?: string;
 }
 
+/** LostObject is an object of S3 whose data no server has. */
+export interface LostObject {
+  project_id: string;
+  bucket: string;
+  key: string;
+  /** in bytes */
+  size: number;
+}
+
 /** Operation is a requested change to an instance. */
 export interface Operation {
   id: string;
@@ -1142,6 +1156,10 @@ export interface Orphan {
   flavor?: string;
   /** Ports has the id and the MAC address of each port, as "ID=MAC", separated by commas. */
   ports?: string;
+  /** Job, Slot and Version are set for the guest of a job. The version may be one that a restore has lost. */
+  job?: string;
+  slot?: string;
+  version?: number;
 }
 
 /** Adoption describes the instance for an orphan that the cluster has none for. An existing instance

@@ -1,0 +1,27 @@
+package federation
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
+)
+
+var (
+	metricUp  = gauges.New("region_up", "1 if another region has answered this server's last call.", "region")
+	metricAge = gauges.New("region_identities_age_seconds", "Age of this region's copy of the identities.")
+)
+
+// Metrics is a gauges.Collector for the other regions. It calls none of them.
+func (f *Federation) Metrics(set gauges.Set) {
+	st := f.core.Stale()
+	if regions.Followed(st) != "" {
+		set(metricAge, now().Sub(regions.CopiedAt(st)).Seconds())
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for r := range regions.All(st) {
+		if r.Name != f.cfg.Region {
+			_, answers := f.claims[r.Name]
+			set(metricUp, gauges.OneIf(answers), r.Name)
+		}
+	}
+}

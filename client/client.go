@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -116,8 +117,9 @@ type Client struct {
 	beat  time.Duration // interval of the heartbeats
 
 	beatChanged chan struct{}
-	parent      *Client  // see Separate
-	separate    sync.Map // the hosts of the clients from Separate, by id
+	unanswered  atomic.Bool // the last heartbeat has failed
+	parent      *Client     // see Separate
+	separate    sync.Map    // the hosts of the clients from Separate, by id
 	consoles    console.Dialer
 
 	fetched    chan string   // SHA-512 of fetched images to report to the servers
@@ -368,6 +370,7 @@ func (c *Client) heartbeats(ctx context.Context) {
 		} else if err == nil && failed {
 			c.logger.Info("a server answers heartbeats again")
 		}
+		c.unanswered.Store(err != nil)
 		if failed = err != nil; failed {
 			continue
 		}

@@ -123,6 +123,19 @@ func (h *Host) follow(ctx context.Context, what string, stream func(addr string)
 			down = outage{}
 		}
 		sleep(ctx, down.pause(shortest))
+		h.c.yieldToHeartbeats(ctx)
+	}
+}
+
+// longestYield is the longest wait of a stream for a heartbeat.
+const longestYield = 20 * time.Second
+
+// yieldToHeartbeats waits while heartbeats fail. The streams of all hosts would take the time that a new
+// leader needs for their leases.
+func (c *Client) yieldToHeartbeats(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, longestYield)
+	defer cancel()
+	for c.unanswered.Load() && sleep(ctx, 250*time.Millisecond) {
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 )
 
 // With a tenth of the processor, an election with 2,000 hosts takes at most three times as long as
-// with 3. With -v the test shows the times.
+// with 3, and every host renews its lease with the new leader. With -v the test shows the times.
 func TestElectionWithManyHosts(t *testing.T) {
 	if !*long {
 		t.Skip("needs -long")
@@ -82,17 +82,34 @@ func electionTimes(t *testing.T, hosts int) (times []time.Duration) {
 		func() {
 			defer throttle(servers)()
 			lasts(servers)
+			before := len(renewals(others))
 			servers[i].kill()
 			died := time.Now()
 			eventually(t, time.Minute, "a leader", func() error { return health(others[0]) })
 			times = append(times, time.Since(died).Round(time.Millisecond))
 			// The hosts of the lost server must not overload the new leader either.
 			lasts(others)
+			require.Eventually(t, func() bool { return len(renewals(others)) > before }, 2*time.Minute,
+				100*time.Millisecond)
+			t.Logf("%d hosts: all leases %s after the kill", hosts, time.Since(died).Round(time.Millisecond))
+			for _, line := range renewals(others) {
+				require.Contains(t, line, "down=0")
+			}
 			in.await("host status -address https://"+others[0].ip+":4746", "up", hosts)
 		}()
 		servers[i].start()
 	}
 	return times
+}
+
+var renewedLine = regexp.MustCompile(`leases renewed after the election.*`)
+
+// renewals returns the log lines of the leaders that have stopped waiting for hosts.
+func renewals(servers []*agent) (lines []string) {
+	for _, a := range servers {
+		lines = append(lines, renewedLine.FindAllString(a.out.String(), -1)...)
+	}
+	return lines
 }
 
 func elections(servers []*agent) (n int) {

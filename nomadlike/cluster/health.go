@@ -148,7 +148,10 @@ func (s *Server) unlessStalled(ctx context.Context, f func(context.Context) erro
 // whileCurrent ends a stream during a stall, because its host would miss work.
 func (s *Server) whileCurrent(serve func(context.Context, rpc.Stream) error) func(context.Context, rpc.Stream) error {
 	return func(ctx context.Context, stream rpc.Stream) error {
-		return s.unlessStalled(ctx, func(ctx context.Context) error { return serve(ctx, stream) })
+		return s.unlessStalled(ctx, func(ctx context.Context) error {
+			s.renewals.yield(ctx)
+			return serve(ctx, stream)
+		})
 	}
 }
 

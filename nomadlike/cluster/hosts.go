@@ -38,7 +38,8 @@ type leases struct {
 	// checked is when ended ran last. No lease ends before graceEnd.
 	checked, graceEnd structs.Time
 	// ending has the hosts that are being proposed as down.
-	ending map[structs.HostID]bool
+	ending   map[structs.HostID]bool
+	recovery leaseRecovery
 
 	// stretch multiplies leases and intervals if there are more hosts than capacity; see stretchFor.
 	stretch  time.Duration
@@ -61,7 +62,9 @@ func (l *leases) init(ttl time.Duration) {
 // startLeases gives every host that is not down a whole new lease: the leader before may have
 // renewed it a moment ago.
 func (s *Server) startLeases(ctx context.Context) (func(), error) {
+	recovery := newLeaseRecovery(s.store.Snapshot(), s.logger)
 	s.leases.mu.Lock()
+	s.leases.recovery = recovery
 	s.leases.table, s.leases.checked = lease.New(s.leases.ttl), s.leases.clock()
 	s.leases.mu.Unlock()
 	for h := range instances.Hosts(s.store.Snapshot()) { // what is committed after this moment leaseCommitted sees
@@ -74,7 +77,7 @@ func (s *Server) startLeases(ctx context.Context) (func(), error) {
 	return func() {
 		stop()
 		s.leases.mu.Lock()
-		s.leases.table = nil
+		s.leases.table, s.leases.recovery = nil, leaseRecovery{}
 		s.leases.mu.Unlock()
 	}, nil
 }
@@ -125,6 +128,7 @@ func (l *leases) ended(pending []instances.HostStatusChange,
 		return l.withoutLease(pending), l.graceEnd.Sub(at)
 	}
 	for _, e := range l.table.Expire(at) {
+		l.recovery.settle(e.HostID, false)
 		pending = append(pending, instances.HostStatusChange{
 			HostID: e.HostID, Epoch: e.Epoch, Status: instances.HostDown,
 			Reason: "its client did not renew its lease for " + (l.ttl * l.stretch).Round(time.Second).String()})
@@ -199,10 +203,8 @@ func (s *Server) suspectFailed(ctx context.Context) (func(), error) {
 			failed = append(failed, m.Tags.RPCAddr)
 		}
 	}
-	if len(failed) > 0 {
-		s.suspectHosts(ctx, failed)
-	}
-	return nil, nil
+	// Heartbeats are answered only after all duties have started, and must not wait for this write.
+	return duty.Go(ctx, func(ctx context.Context) { s.suspectHosts(ctx, failed) }), nil
 }
 
 // renew renews a running lease. It refuses while the end of the previous one is being proposed,
@@ -212,6 +214,9 @@ func (l *leases) renew(id structs.HostID, epoch uint64) bool {
 		return false
 	}
 	_, ok := l.table.Renew(id, epoch, l.clock())
+	if ok {
+		l.recovery.settle(id, true)
+	}
 	return ok
 }
 
@@ -223,6 +228,7 @@ func (l *leases) drop(id structs.HostID) {
 		l.table.Drop(id)
 	}
 	delete(l.ending, id)
+	l.recovery.settle(id, false)
 }
 
 // hostRegister is Host.Register: a client's first word, and whenever what it says of its host
@@ -278,6 +284,9 @@ func (s *Server) otherLeader() (string, bool) {
 // again, or one tells what it measured.
 func (s *Server) hostHeartbeat(ctx context.Context,
 	req *instances.HostHeartbeatRequest) (*instances.HostHeartbeatResponse, error) {
+	s.renewals.open.Add(1)
+	defer s.renewals.open.Add(-1)
+	s.awaitLeader(ctx)
 	if !s.isEstablished() {
 		if addr, ok := s.otherLeader(); ok {
 			return rpc.Call[instances.HostHeartbeatResponse](ctx, s.pool, addr, "Host.Heartbeat", req)
@@ -308,7 +317,9 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 		}
 	}
 	s.leases.mu.Unlock()
-	if s.leases.stretched() > 1 {
+	// A busy leader answers without waiting for the log.
+	awaited, _ := s.leases.recovered()
+	if s.leases.stretched() > 1 || awaited >= renewalBacklog || s.renewals.open.Load() >= renewalBacklog {
 		if len(req.Beats) == 1 && len(resp.Register) == 0 {
 			s.stretchBeat(req.Beats[0], resp)
 		}

@@ -35,6 +35,8 @@ var (
 	metricOldest  = newDesc("broker_oldest_seconds", "Age of the oldest evaluation in the leader's broker.")
 	metricPlans   = newDesc("plan_queue_plans", "Plans that wait for the applier.")
 	metricLeases  = newDesc("leases", "Host leases that the leader keeps.")
+	metricAwaited = newDesc("leases_awaited", "Hosts that have not renewed their leases with this leader yet.")
+	metricRenewal = newDesc("lease_recovery_seconds", "Time from its election until no host was awaited.")
 	metricImages  = newDesc("image_sent_bytes_total", "Bytes of images that this server has sent to hosts.")
 
 	metricVolumes       = newDesc("volumes", "Volumes by health.", "health")
@@ -63,7 +65,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 		metricContact, metricDisk, metricHealthy, metricClock, metricHosts, metricInstances, metricActive,
 		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages,
 		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised, metricObjects, metricObjectBytes,
-		metricStoreUp, metricBackup} {
+		metricStoreUp, metricBackup, metricAwaited, metricRenewal} {
 		ch <- d
 	}
 }
@@ -105,6 +107,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	s.leases.mu.Unlock()
 	gauge(metricLeases, float64(n))
+	awaited, took := s.leases.recovered()
+	gauge(metricAwaited, float64(awaited))
+	gauge(metricRenewal, took.Seconds())
 	ch <- prometheus.MustNewConstMetric(metricImages, prometheus.CounterValue, float64(s.blobs.SentBytes()))
 }
 

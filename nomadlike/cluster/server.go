@@ -140,15 +140,16 @@ type Server struct {
 	turns       turns
 	viewStreams hostStreams // of Network.Watch
 
-	broker  *broker.Broker
-	plans   broker.PlanQueue
-	leases  leases
-	reports beatReports
-	feed    *viewfeed.Feed
-	work    *workFeed
-	volumes *volumeFeed
-	duties  duty.Runner
-	signals dutySignals
+	broker   *broker.Broker
+	plans    broker.PlanQueue
+	leases   leases
+	renewals renewals
+	reports  beatReports
+	feed     *viewfeed.Feed
+	work     *workFeed
+	volumes  *volumeFeed
+	duties   duty.Runner
+	signals  dutySignals
 	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
 	withoutDuties chan func()
 	// repeats keeps a restore from coming between the check of a repeatable command and its log entry.
@@ -222,6 +223,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 		return nil, err
 	}
 	s.turns = newTurns()
+	s.renewals.head = make(chan struct{}, 1)
 	s.reads = nomadlike.NewCombined(0, s.askReadIndex)
 	s.secondLooks = nomadlike.NewCombined(secondLookPause, s.askReadIndex)
 	s.registerRPC()

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -39,5 +40,5 @@ func (h *Host) recordBoot() error {
 	if err != nil || bytes.Equal(now, before) || len(before) > 0 && (unreported || h.out.pending() > 0) {
 		return nil
 	}
-	return os.WriteFile(h.cfg.BootFile, now, 0o600)
+	return atomicfile.Write(h.cfg.BootFile, now, 0o600)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // configDrives implements runner.ConfigDrives. A drive is a file with the id of its instance as
@@ -104,7 +105,7 @@ func (d configDrives) Fetch(ctx context.Context, addr string, req instances.Disk
 	if err := d.h.c.fetchDisks(ctx, addr, req, dir); err != nil {
 		return err
 	}
-	return os.Rename(filepath.Join(dir, filepath.Base(path)), path)
+	return atomicfile.Rename(filepath.Join(dir, filepath.Base(path)), path)
 }
 
 // Remove implements runner.ConfigDrives.

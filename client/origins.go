@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // origins keeps an instances.GuestOrigin for each guest, in a file that is named after its instance.
@@ -70,6 +71,10 @@ func (o *origins) save(path string, record any) error {
 	if err != nil {
 		return err
 	}
+	if _, err := os.Stat(path); err == nil {
+		return atomicfile.Write(path, data, 0o600)
+	}
+	// A first record is not synced, because all work of the host would wait for the disk at each create.
 	return errors.Join(os.MkdirAll(o.dir, 0o700), os.WriteFile(path, data, 0o600))
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // label is the volume label by which guests find the drive. They compare it without case on FAT.
@@ -72,7 +73,7 @@ func replace(path string, data []byte, size int64) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+		err = atomicfile.Rename(f.Name(), path)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // record has the data with which a later agent re-attaches to a plugin. It is written without the
@@ -62,11 +64,7 @@ func (r *record) save(c *Config) error {
 	if err != nil {
 		return err
 	}
-	tmp := recordPath(c) + ".new"
-	if err := os.WriteFile(tmp, raw, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(tmp, recordPath(c))
+	return atomicfile.Write(recordPath(c), raw, 0o600)
 }
 
 // forget removes the files of an exited plugin from StateDir, except its log.

@@ -29,16 +29,3 @@ func onDisk(st fs.FileInfo) int64 {
 	}
 	return st.Size()
 }
-
-// syncFolder makes the entries of a directory durable.
-func syncFolder(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
-}

@@ -29,6 +29,3 @@ func freeBytes(dir string) (int64, error) {
 
 // onDisk returns the length of a file. Windows does not report the used space of sparse files here.
 func onDisk(st fs.FileInfo) int64 { return st.Size() }
-
-// syncFolder does nothing: NTFS journals its directories, and Windows has no call to sync one.
-func syncFolder(string) error { return nil }

@@ -11,11 +11,11 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // fetch downloads an image, verifies it and moves it to its final name. It resumes an earlier
@@ -238,10 +238,7 @@ func appendSparse(f *os.File, data []byte) error {
 
 // publish moves a complete and synced file to its final name.
 func (c *Cache) publish(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return c.diskError(err)
-	}
-	return c.diskErrorOrNil(syncFolder(filepath.Dir(to)))
+	return c.diskErrorOrNil(atomicfile.Rename(from, to))
 }
 
 // diskFailure is an error of the local disk, after which another stream would fail, too.

@@ -39,6 +39,7 @@ func (j *journal) write(view *networks.HostView, change *networks.HostViewChange
 	default:
 		j.records = 0
 		if err = writeRecord(j.path+".new", os.O_CREATE|os.O_TRUNC, new(networks.HostView).ChangeTo(view)); err == nil {
+			// plain rename: the servers send the view again
 			err = os.Rename(j.path+".new", j.path)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // A host notes the processors, pages and devices of each guest in a file, because drivers do not report
@@ -40,7 +41,7 @@ func (j *job) noteHardware(step instances.StepName) error {
 	}
 	dir := j.r.cfg.HardwareNotes
 	return errors.Join(os.MkdirAll(dir, 0o700),
-		os.WriteFile(filepath.Join(dir, string(j.work.Instance.ID)), text, 0o600))
+		atomicfile.Write(filepath.Join(dir, string(j.work.Instance.ID)), text, 0o600))
 }
 
 // AddHardware sets the hardware of those of the host's guests that have a note, and removes the old notes

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // credential is a user's login for clouds.yaml and openrc.
@@ -78,7 +79,7 @@ func (v *invoker) write(path string, data []byte) error {
 	if err = errors.Join(err, tmp.Chown(v.uid, v.gid), tmp.Chmod(0o600), tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
-	return os.Rename(tmp.Name(), path)
+	return atomicfile.Rename(tmp.Name(), path)
 }
 
 // writeClouds writes clouds.yaml and openrc into dir, and returns the path of clouds.yaml.

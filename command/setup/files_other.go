@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/packaging"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // The directories of the service.
@@ -103,7 +104,7 @@ func write(path string, data []byte, mode os.FileMode) error {
 	if err := errors.Join(secretfile.Write(staged, data), os.Chmod(staged, mode)); err != nil {
 		return err
 	}
-	return os.Rename(staged, path)
+	return atomicfile.Replace(staged, path)
 }
 
 func makeDir(dir string) error {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // The directories of the service.
@@ -77,13 +78,14 @@ func install(ctx context.Context, data []byte) error {
 	if err := removeProgram(); err != nil {
 		return err
 	}
-	return os.Rename(staged.Name(), program)
+	return atomicfile.Rename(staged.Name(), program)
 }
 
 // removeProgram frees the program's path. Windows renames a running program but does not delete it,
 // so that is left to the next call or the next boot.
 func removeProgram() error {
-	if err := os.Rename(program, program+".old-"+rand.Text()[:8]); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := atomicfile.Rename(program, program+".old-"+rand.Text()[:8])
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	old, _ := filepath.Glob(program + ".old-*")

@@ -54,6 +54,7 @@ func writeDisk(path, format string, size int64) error {
 		err = cerr
 	}
 	if err == nil {
+		// plain rename: the file has no data of a guest
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {

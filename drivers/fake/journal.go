@@ -217,6 +217,7 @@ func (d *Driver) compactLocked() error {
 	if err := f.Close(); err != nil {
 		return err
 	}
+	// plain rename: simulated guests need not outlast a loss of power
 	if err := os.Rename(j.path+".new", j.path); err != nil {
 		return err
 	}

@@ -216,6 +216,7 @@ func (l *rotatingLog) write(output []byte) {
 	n, _ := l.file.Write(output)
 	if l.size += int64(n); l.size >= l.limit {
 		l.close()
+		// plain rename: a rotation that is undone loses no output
 		_ = os.Rename(l.path, l.path+".0") // fails on Windows during a read; the next write tries again
 	}
 }

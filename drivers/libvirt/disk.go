@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -179,14 +180,6 @@ func copyOnce(from, to string) error {
 	})
 }
 
-func syncFile(path string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
-}
-
 // checkAfterCrash inspects the qcow2 disks of a guest whose process did not end in good order.
 func (h *host) checkAfterCrash(ctx context.Context, g *guest, p power) error {
 	reason := golibvirt.DomainShutoffReason(p.reason)
@@ -215,10 +208,7 @@ func makeFile(path string, make func(path string) error) error {
 	if err := make(temporary); err != nil {
 		return err
 	}
-	if err := syncFile(temporary); err != nil {
-		return err
-	}
-	return os.Rename(temporary, path)
+	return atomicfile.Replace(temporary, path)
 }
 
 func sparse(path string, size int64) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -60,7 +61,9 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) ([
 			file.Size = info.Size()
 		}
 		files = append(files, file)
+		err = errors.Join(err, atomicfile.Sync(file.Path)) // the agent does not repeat an export that has returned
 	}
+	err = errors.Join(err, atomicfile.Sync(req.DiskDir))
 	return files, fileError(describe("export", g.id), err)
 }
 

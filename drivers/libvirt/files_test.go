@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
@@ -68,7 +69,7 @@ func TestFolder(t *testing.T) {
 	for range 2 {
 		require.NoError(t, f.prepare(fileOwner{}, selinux.Host))
 	}
-	require.NoError(t, writeFileAtomic(f.operation(), []byte("op"), 0o600))
+	require.NoError(t, atomicfile.Write(f.operation(), []byte("op"), 0o600))
 	made, err = f.madeBy()
 	require.NoError(t, err)
 	require.Equal(t, "op", made)

@@ -2,7 +2,6 @@ package libvirt
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"os/user"
@@ -14,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
@@ -104,7 +104,7 @@ func readHostID(stateDir string) (string, error) {
 	id, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		id = []byte(uuid.NewString())
-		err = writeFileAtomic(path, id, 0o600)
+		err = atomicfile.Write(path, id, 0o600)
 	}
 	return string(id), err
 }
@@ -114,10 +114,10 @@ func (h *host) sign(f folder) error {
 	if hasContent(f.file("host-id"), h.id) && hasContent(f.file("host"), hostname()) {
 		return nil
 	}
-	if err := writeFileAtomic(f.file("host-id"), []byte(h.id), 0o600); err != nil {
+	if err := atomicfile.Write(f.file("host-id"), []byte(h.id), 0o600); err != nil {
 		return err
 	}
-	return writeFileAtomic(f.file("host"), []byte(hostname()), 0o600)
+	return atomicfile.Write(f.file("host"), []byte(hostname()), 0o600)
 }
 
 // adopt is sign for a folder that is usable without it, as on a full disk.
@@ -142,7 +142,7 @@ func (h *host) claim(f folder, operation string) error {
 	if err := h.sign(f); err != nil {
 		return err
 	}
-	return writeFileAtomic(f.operation(), []byte(operation), 0o600)
+	return atomicfile.Write(f.operation(), []byte(operation), 0o600)
 }
 
 // removeFiles removes files, of which missing ones are no error.
@@ -217,7 +217,7 @@ func (f folder) remove() error {
 	if err := os.RemoveAll(trash); err != nil {
 		return err
 	}
-	if err := os.Rename(f.path(), trash); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := atomicfile.Rename(f.path(), trash); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return os.RemoveAll(trash)
@@ -259,28 +259,4 @@ func (o fileOwner) name() string {
 		return account.Username
 	}
 	return id
-}
-
-// writeFileAtomic replaces a file so that a reader, and a machine that lost its power, sees the old
-// or the new content.
-func writeFileAtomic(path string, content []byte, mode fs.FileMode) (err error) {
-	temporary, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.Remove(temporary.Name()))
-		}
-	}()
-	if _, err = temporary.Write(content); err != nil {
-		return errors.Join(err, temporary.Close())
-	}
-	if err = errors.Join(temporary.Chmod(mode), temporary.Sync(), temporary.Close()); err != nil {
-		return err
-	}
-	if err = os.Rename(temporary.Name(), path); err != nil {
-		return fmt.Errorf("replace %s: %w", path, err)
-	}
-	return nil
 }

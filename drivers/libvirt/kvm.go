@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/kvmprobe"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -108,7 +109,7 @@ func (h *host) probeKVM(ctx context.Context, emulator string, last kvmVerdict) s
 	reason := kvmprobe.Run(ctx, emulator, "kvm", time.Duration(h.cfg.KVMProbeTimeout))
 	if reason == "" && !h.readOnly {
 		raw, _ := json.Marshal(verdict) // of strings and a boolean
-		if err := writeFileAtomic(h.kvmVerdictFile(), raw, 0o600); err != nil {
+		if err := atomicfile.Write(h.kvmVerdictFile(), raw, 0o600); err != nil {
 			h.log.Warn("result of the KVM probe not recorded", "error", err)
 		}
 	}

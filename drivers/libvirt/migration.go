@@ -16,6 +16,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -123,7 +124,7 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 	if p := h.storage.pool; p != nil {
 		dest.Pool = p.access(req.InstanceID)
 	}
-	if err := writeFileAtomic(dest.Probe, []byte(dest.Secret), 0o600); err != nil {
+	if err := atomicfile.Write(dest.Probe, []byte(dest.Secret), 0o600); err != nil {
 		return nil, fileError(describe("check the storage for", req.InstanceID), err)
 	}
 	return (&handshake{Dest: dest}).answer(), nil

@@ -13,6 +13,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -38,7 +39,7 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 		return err
 	}
 	f := newFolder(h.cfg.InstancesDir, req.InstanceID)
-	err = errors.Join(writeFileAtomic(f.incoming(), nil, 0o600), removeFiles(h.probeFile(req.InstanceID)))
+	err = errors.Join(atomicfile.Write(f.incoming(), nil, 0o600), removeFiles(h.probeFile(req.InstanceID)))
 	if err == nil {
 		err = h.prepareDisks(ctx, req.Spec, &k.Source)
 	}
@@ -270,11 +271,11 @@ func (h *host) rollBack(ctx context.Context, id, operation string) error {
 // gets its name back if QEMU was faster; that guest is returned if it arrives.
 func (h *host) closeFolder(ctx context.Context, f folder, id string) (*guest, error) {
 	closed := f.path() + closedSuffix
-	if err := errors.Join(os.RemoveAll(closed), os.Rename(f.path(), closed)); err != nil {
+	if err := errors.Join(os.RemoveAll(closed), atomicfile.Rename(f.path(), closed)); err != nil {
 		return nil, fileError(describe("roll back", id), err)
 	}
 	if g, err := h.find(ctx, id); err != nil || g != nil {
-		if err := errors.Join(err, os.Rename(closed, f.path())); err != nil {
+		if err := errors.Join(err, atomicfile.Rename(closed, f.path())); err != nil {
 			return nil, fileError(describe("roll back", id), err)
 		}
 		if g, err = h.awaitArrival(ctx, id); err != nil || g != nil {
@@ -293,7 +294,7 @@ func reopenFolder(f folder) error {
 	if _, err := os.Stat(f.path()); err == nil || !isFile(folder(closed).incoming()) {
 		return os.RemoveAll(closed)
 	}
-	return os.Rename(closed, f.path())
+	return atomicfile.Rename(closed, f.path())
 }
 
 func (h *host) isMadeBy(f folder, operation string) bool {

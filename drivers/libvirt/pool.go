@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -71,7 +72,7 @@ func readNumber(dir string, role domain.Role) int {
 }
 
 func writeNumber(dir string, role domain.Role, n int) error {
-	return writeFileAtomic(numberFile(dir, role), []byte(strconv.Itoa(n)), 0o600)
+	return atomicfile.Write(numberFile(dir, role), []byte(strconv.Itoa(n)), 0o600)
 }
 
 func (p *pool) folder(id string) string { return newFolder(p.dir, id).path() }

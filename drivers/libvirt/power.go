@@ -8,6 +8,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -261,7 +262,7 @@ func (d *Driver) Pause(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "pause", func(h *host, g *guest, p power) error {
 		switch {
 		case p.ioError(): // libvirt keeps the reason, and the driver would resume the guest
-			return fileError(describe("pause", g.id), writeFileAtomic(g.folder.held(), nil, 0o600))
+			return fileError(describe("pause", g.id), atomicfile.Write(g.folder.held(), nil, 0o600))
 		case p.state == golibvirt.DomainPaused:
 			return nil
 		case !p.on():

@@ -3,6 +3,8 @@ package libvirt
 import (
 	"os"
 	"path/filepath"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // records is a directory with a small file for some instances. It is below state_dir, because QEMU
@@ -17,7 +19,7 @@ func (r records) write(id string, content []byte) error {
 	if err := os.MkdirAll(string(r), 0o700); err != nil {
 		return err
 	}
-	return writeFileAtomic(filepath.Join(string(r), id), content, 0o600)
+	return atomicfile.Write(filepath.Join(string(r), id), content, 0o600)
 }
 
 func (r records) remove(id string) error { return removeFiles(filepath.Join(string(r), id)) }

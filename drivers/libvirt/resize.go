@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -175,7 +176,7 @@ func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error 
 	}); err != nil {
 		return err
 	}
-	return os.Rename(fresh, keptBy(g.folder, operation))
+	return atomicfile.Rename(fresh, keptBy(g.folder, operation))
 }
 
 // clone copies a file with its owner and its holes, and replaces the target only when that is done.
@@ -184,10 +185,7 @@ func clone(ctx context.Context, from, to string) error {
 	if _, err := disktool.Run(ctx, "cp", "--reflink=auto", "--preserve=mode,ownership", from, temporary); err != nil {
 		return err
 	}
-	if err := syncFile(temporary); err != nil {
-		return err
-	}
-	return os.Rename(temporary, to)
+	return atomicfile.Replace(temporary, to)
 }
 
 // restoreDisks brings back what keepDisks has kept, if its directory exists.
@@ -199,7 +197,7 @@ func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
 	for _, e := range entries {
 		from := filepath.Join(kept, e.Name())
 		if !strings.HasPrefix(e.Name(), tpmPrefix) {
-			err = errors.Join(err, os.Rename(from, g.folder.file(e.Name())))
+			err = errors.Join(err, atomicfile.Rename(from, g.folder.file(e.Name())))
 		} else if to := h.stateFiles(g)[e.Name()]; to != "" { // it may be on another file system
 			err = errors.Join(err, clone(ctx, from, to))
 		}

@@ -10,6 +10,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -43,7 +44,7 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 			err = h.storage.qemuImg.CopyTo(ctx, root, whole, req.Format)
 		}
 		if err == nil {
-			err = os.Rename(whole, req.Path)
+			err = atomicfile.Replace(whole, req.Path)
 		}
 		return fileError(describe("snapshot", g.id), err)
 	})

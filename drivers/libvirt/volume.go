@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/qmp"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -287,7 +288,7 @@ func (h *host) awaitRelease(ctx context.Context, g *guest, disk *libvirtxml.Doma
 // call that dies in between. A guest that only an I/O error has paused is not paused again.
 func (h *host) runBriefly(ctx context.Context, g *guest, p power) error {
 	if !p.ioError() || isFile(g.folder.held()) {
-		if err := writeFileAtomic(g.folder.woken(), nil, 0o600); err != nil {
+		if err := atomicfile.Write(g.folder.woken(), nil, 0o600); err != nil {
 			return fileError(describe("unpause", g.id), err)
 		}
 	}

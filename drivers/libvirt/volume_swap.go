@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/blockcopy"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -86,7 +87,7 @@ func (h *host) beginPivot(ctx context.Context, g *guest) error {
 		return err
 	}
 	what := describe("pause", g.id)
-	if err := writeFileAtomic(g.folder.pivoting(), nil, 0o600); err != nil {
+	if err := atomicfile.Write(g.folder.pivoting(), nil, 0o600); err != nil {
 		return fileError(what, err)
 	}
 	return do(ctx, h.link, what, func(s *session) error { return s.DomainSuspend(g.domain) })

@@ -24,6 +24,7 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 	"github.com/vmware/govmomi/vmdk"
 
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -227,7 +228,7 @@ func (g *guest) export(ctx context.Context, path string, quiesce bool) (err erro
 	if err != nil {
 		return fmt.Errorf("cannot download the root disk: %w", err)
 	}
-	return os.Rename(partial, path)
+	return atomicfile.Replace(partial, path)
 }
 
 // removeSnapshots removes those of exports, also of earlier ones that were interrupted, and no others.

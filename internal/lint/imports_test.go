@@ -32,6 +32,9 @@ var mayImport = map[string][]string{
 	"packaging": {},
 }
 
+// leaves may be imported from anywhere, and import nothing of ours. They are in plugins because drivers need them.
+var leaves = []string{"plugins/atomicfile"}
+
 func TestImportsPointOneWay(t *testing.T) {
 	var findings, unknown []string
 	for _, s := range sources(t) {
@@ -45,7 +48,8 @@ func TestImportsPointOneWay(t *testing.T) {
 			continue
 		}
 		for _, imported := range ours(s) {
-			if !slices.Contains(allowed, firstFolder(imported)) {
+			may := slices.Contains(allowed, firstFolder(imported)) || slices.Contains(leaves, imported)
+			if !may || slices.Contains(leaves, s.dir()) {
 				findings = append(findings, s.path+" imports "+imported)
 			}
 		}

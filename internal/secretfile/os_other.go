@@ -3,7 +3,6 @@
 package secretfile
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 )
@@ -11,17 +10,6 @@ import (
 func createTemp(dir, prefix string) (*os.File, error) { return os.CreateTemp(dir, prefix) }
 
 func makeAll(dir string) error { return os.MkdirAll(dir, 0o700) }
-
-func replace(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(to))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
 
 // MakeDir makes a directory that only its owner can use. Others can pass through new parents, as QEMU's
 // user must.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
@@ -51,27 +50,6 @@ func createTemp(dir, prefix string) (*os.File, error) {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: err}
 	}
 	return os.NewFile(uintptr(h), path), nil
-}
-
-// replace retries for two seconds, because it fails while a reader or a virus scanner has either
-// file open.
-func replace(from, to string) error {
-	source, sourceErr := windows.UTF16PtrFromString(from)
-	target, err := windows.UTF16PtrFromString(to)
-	if err := errors.Join(sourceErr, err); err != nil {
-		return err
-	}
-	for range 40 {
-		err = windows.MoveFileEx(source, target, windows.MOVEFILE_REPLACE_EXISTING|windows.MOVEFILE_WRITE_THROUGH)
-		if err == nil {
-			return nil
-		}
-		if err != windows.ERROR_ACCESS_DENIED && err != windows.ERROR_SHARING_VIOLATION {
-			break
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	return &fs.PathError{Op: "replace", Path: to, Err: err}
 }
 
 // makeAll makes the missing directories of a path, each private.

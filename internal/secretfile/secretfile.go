@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // Write creates or replaces a regular file atomically and durably, with mode 0600.
@@ -24,7 +26,7 @@ func Write(path string, data []byte) error {
 	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
-	return replace(tmp.Name(), path)
+	return atomicfile.Rename(tmp.Name(), path)
 }
 
 // Install is like Write, but first creates missing directories with mode 0700.

@@ -192,6 +192,7 @@ func (s *Store) writeCRC(sha string, crc uint32) {
 	staged := filepath.Join(s.dir, stagingFolder, nomadlike.NewUUID())
 	err := os.WriteFile(staged, fmt.Appendf(nil, "%08x", crc), 0o600)
 	if err == nil {
+		// plain rename: readers do without a checksum that is lost
 		err = os.Rename(staged, s.path(sha)+crcSuffix)
 	}
 	if err != nil {

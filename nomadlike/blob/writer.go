@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // file is the staging file of a Writer.
@@ -196,7 +197,7 @@ func (s *Store) publish(staged, sha string, size int64) error {
 	}
 	folder := filepath.Dir(final)
 	if err := os.Mkdir(folder, 0o700); err == nil {
-		if err := SyncFolder(filepath.Dir(folder)); err != nil {
+		if err := atomicfile.Sync(filepath.Dir(folder)); err != nil {
 			return diskError(err)
 		}
 	} else if !errors.Is(err, os.ErrExist) {
@@ -205,10 +206,11 @@ func (s *Store) publish(staged, sha string, size int64) error {
 	if err := os.Chtimes(staged, now, now); err != nil {
 		return diskError(err)
 	}
+	// plain rename: the next step syncs the folder, and removes the blob if it cannot
 	if err := os.Rename(staged, final); err != nil {
 		return diskError(err)
 	}
-	if err := SyncFolder(folder); err != nil {
+	if err := atomicfile.Sync(folder); err != nil {
 		_ = os.Remove(final)
 		return diskError(err)
 	}

@@ -16,6 +16,8 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // raftDir is the directory with the log and the snapshots. They are checked before Raft starts,
@@ -33,7 +35,7 @@ func (n *Node) Quarantine(cause error) error {
 		return errors.Join(cause, n.Close())
 	}
 	d := raftDir(filepath.Join(n.dataDir, "raft"))
-	return errors.Join(d.damaged(string(d), cause), os.WriteFile(d.quarantine(), []byte(cause.Error()), 0o600),
+	return errors.Join(d.damaged(string(d), cause), atomicfile.Write(d.quarantine(), []byte(cause.Error()), 0o600),
 		n.Close())
 }
 

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -105,25 +106,13 @@ func (r *Records) write(instanceID string, now record) error {
 	return nil
 }
 
-// replace leaves the old or the new record when the machine loses its power.
+// replace writes a record durably: an older one would accept a generation that was refused.
 func (r *Records) replace(instanceID string, now record) error {
 	raw, err := json.Marshal(now)
 	if err != nil {
 		return err
 	}
-	temporary := r.path(instanceID) + ".new"
-	file, err := os.OpenFile(temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(raw)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err := errors.Join(err, file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(temporary, r.path(instanceID))
+	return atomicfile.Write(r.path(instanceID), raw, 0o600)
 }
 
 // Check refuses, with ErrConflict, a generation lower than the highest seen.

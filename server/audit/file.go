@@ -74,10 +74,12 @@ func (f *file) open() error {
 func (f *file) rotate() error {
 	_ = f.out.Close() // Windows renames no open file
 	f.out = nil
+	// plain rename: a rotation that is undone loses no record
 	if err := os.Rename(f.path, f.path+".0"); err != nil {
 		return err
 	}
 	for n := f.keep; n > 0; n-- {
+		// plain rename: a rotation that is undone loses no record
 		err := os.Rename(fmt.Sprint(f.path, ".", n-1), fmt.Sprint(f.path, ".", n))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

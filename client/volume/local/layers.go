@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // The functions of this file that change layers need the lock files, and no daemon on the copy. Each
@@ -131,10 +132,11 @@ func (s *Store) isAbandoned(name string) bool {
 // install moves a finished file among the layers and returns its name. The write of the state that
 // follows syncs the directory.
 func (v *vol) install(path string) (string, error) {
-	if err := errors.Join(os.Chmod(path, 0o600), syncPath(path)); err != nil {
+	if err := errors.Join(os.Chmod(path, 0o600), atomicfile.Sync(path)); err != nil {
 		return "", err
 	}
 	name := randomName() + filepath.Ext(path)
+	// plain rename: the write of the state syncs the directory
 	return name, os.Rename(path, v.path(name))
 }
 
@@ -249,5 +251,5 @@ func (v *vol) grow(ctx context.Context, sizeGiB int64) error {
 	if err := qemuimg.Grow(ctx, v.store.chain(paths), size); err != nil {
 		return err
 	}
-	return syncPath(paths[len(paths)-1])
+	return atomicfile.Sync(paths[len(paths)-1])
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // Busy guests are interrupted at most maxMergeRounds times to merge the top layer, and then left
@@ -157,7 +158,7 @@ func (v *vol) prepareMerge(i int) (node, error) {
 // finishMerge puts the file of layer i in the place of the one above it. Daemons are then replaced,
 // which frees the space of that one.
 func (v *vol) finishMerge(i int) error {
-	if err := syncPath(v.paths()[i]); err != nil {
+	if err := atomicfile.Sync(v.paths()[i]); err != nil {
 		return err
 	}
 	defer v.frontWorker.wake()

@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // The lowest layer is a sparse raw file where possible. A daemon keeps no tables of it in memory, so
@@ -55,7 +56,7 @@ func createLayer(ctx context.Context, dir string, size int64, lowest bool) (stri
 // has written nothing itself.
 func (v *vol) syncTop() error {
 	if top := v.state.get().Top; isRaw(top) {
-		return syncPath(v.path(top))
+		return atomicfile.Sync(v.path(top))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 const (
@@ -145,7 +146,7 @@ func (r *record[T]) update(step func() error, change func(*T)) error {
 		return err
 	}
 	if r.value.Swap(value) == nil {
-		return syncPath(filepath.Dir(filepath.Dir(r.path))) // the directory is new
+		return atomicfile.Sync(filepath.Dir(filepath.Dir(r.path))) // the directory is new
 	}
 	return nil
 }
@@ -191,14 +192,6 @@ func (r *record[T]) removeLocked(step func() error) error {
 	}
 	r.value.Store(nil)
 	return os.RemoveAll(filepath.Dir(r.path))
-}
-
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 func (v *vol) load() error {

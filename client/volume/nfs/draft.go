@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 const trashPrefix = "trash."
@@ -34,7 +35,7 @@ func (d *directory) withDraft(l *volumes.Layout, purpose string, f func(draft st
 		return err
 	}
 	err = f(filepath.Join(dir, draft.String()))
-	return cmp.Or(err, syncPath(dir), d.discard(dir, draft.String()))
+	return cmp.Or(err, atomicfile.Sync(dir), d.discard(dir, draft.String()))
 }
 
 // discardDrafts cancels the attempts with a purpose, up to a generation.
@@ -56,8 +57,9 @@ func (d *directory) discard(dir, name string) error {
 		return err
 	}
 	revalidate(dir)
+	// plain rename: the next step syncs the directory
 	err := os.Rename(filepath.Join(dir, name), filepath.Join(dir, trashPrefix+rand.Text()))
-	if err := ignoreMissing(cmp.Or(err, syncPath(dir))); err != nil {
+	if err := ignoreMissing(cmp.Or(err, atomicfile.Sync(dir))); err != nil {
 		return err
 	}
 	// NFS cannot remove the directory of a file that is open. The next call tries again.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // revalidate makes an NFS client drop the names that it has cached for a directory, if that has changed.
@@ -39,16 +41,7 @@ func publish(path, content string) error {
 	if err := os.Link(f.Name(), path); err != nil {
 		return err
 	}
-	return syncPath(filepath.Dir(path))
-}
-
-// syncPath makes a file, or the names in a directory, durable.
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return atomicfile.Sync(filepath.Dir(path))
 }
 
 // isMissing also knows the error of NFS for a file that another host has removed.

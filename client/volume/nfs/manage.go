@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/unmanaged"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 func (d *directory) folder() unmanaged.Folder {
@@ -46,13 +47,13 @@ func (d *directory) Manage(ctx context.Context, l *volumes.Layout, name string) 
 	if err := d.step(); err != nil {
 		return err
 	}
-	if err := cmp.Or(ignoreExisting(os.Mkdir(dir, 0o700)), syncPath(filepath.Dir(dir))); err != nil {
+	if err := cmp.Or(ignoreExisting(os.Mkdir(dir, 0o700)), atomicfile.Sync(filepath.Dir(dir))); err != nil {
 		return err
 	}
-	if err := os.Rename(file.Path, filepath.Join(dir, rawFile)); err != nil {
+	if err := atomicfile.Rename(file.Path, filepath.Join(dir, rawFile)); err != nil {
 		return err
 	}
-	return cmp.Or(syncPath(dir), d.Grow(ctx, l.ID, l.SizeGiB*gib))
+	return d.Grow(ctx, l.ID, l.SizeGiB*gib)
 }
 
 func (d *directory) convert(ctx context.Context, l *volumes.Layout, file *volume.File) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // forSnapshot returns the purpose of the drafts of a snapshot.
@@ -32,10 +33,11 @@ func (d *directory) Snapshot(ctx context.Context, l *volumes.Layout, id structs.
 		} else if err != nil {
 			return err
 		}
-		if err := cmp.Or(syncPath(string(copied)), syncPath(draft), ctx.Err(), d.step()); err != nil {
+		if err := cmp.Or(atomicfile.Sync(string(copied)), atomicfile.Sync(draft), ctx.Err(), d.step()); err != nil {
 			return err
 		}
 		// A directory that is not empty is never replaced, so the first engine to finish wins.
+		// plain rename: Snapshot syncs the draft, and withDraft the directory
 		return ignoreExisting(os.Rename(draft, filepath.Join(filepath.Dir(draft), snapshotPrefix+string(id))))
 	})
 }
@@ -60,6 +62,7 @@ func (d *directory) freeze(ctx context.Context, data image, draft string, w shar
 	if err := d.checkSpace(string(data)); err != nil {
 		return "", err
 	}
+	// plain rename: Snapshot syncs the draft, and withDraft the directory
 	if err := os.Rename(string(raw), string(qcow2)); err != nil {
 		return "", err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 const (
@@ -104,7 +105,7 @@ func (d *directory) Create(ctx context.Context, l *volumes.Layout, c shared.Cont
 	if err := d.step(); err != nil {
 		return err
 	}
-	if err := cmp.Or(ignoreExisting(os.Mkdir(dir, 0o700)), syncPath(filepath.Dir(dir))); err != nil {
+	if err := cmp.Or(ignoreExisting(os.Mkdir(dir, 0o700)), atomicfile.Sync(filepath.Dir(dir))); err != nil {
 		return err
 	}
 	return d.withDraft(l, forData, func(draft string) error {
@@ -118,6 +119,7 @@ func (d *directory) Replace(ctx context.Context, l *volumes.Layout, c shared.Con
 		if err := check(); err != nil {
 			return err
 		}
+		// plain rename: install syncs the file, and withDraft the directory
 		return d.install(ctx, draft, c, os.Rename)
 	})
 }
@@ -134,7 +136,7 @@ func (d *directory) install(ctx context.Context, draft string, c shared.Content,
 	if err := d.build(ctx, image(path), c); err != nil {
 		return err
 	}
-	if err := cmp.Or(syncPath(path), ctx.Err(), d.step()); err != nil {
+	if err := cmp.Or(atomicfile.Sync(path), ctx.Err(), d.step()); err != nil {
 		return err
 	}
 	return move(path, filepath.Join(filepath.Dir(draft), rawFile))
@@ -207,5 +209,5 @@ func (d *directory) Delete(_ context.Context, id structs.VolumeID) error {
 			return err
 		}
 	}
-	return syncPath(filepath.Dir(dir))
+	return atomicfile.Sync(filepath.Dir(dir))
 }

@@ -55,6 +55,7 @@ func (b *Barrier) Open() error {
 	err := errors.New("writes were not held to the end: that took too long, or the volume's daemon was replaced")
 	// The rename fails if the timer was faster.
 	unchanged := presentErr == nil && queueErr == nil && os.SameFile(present, queue)
+	// plain rename: a socket does not outlast a loss of power
 	if (unchanged || b.timer == nil) && os.Rename(b.Behind, b.socket) == nil {
 		err = nil
 	}

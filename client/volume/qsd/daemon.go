@@ -215,6 +215,7 @@ func ListenAfter(path string, owner int, first func(socket string) error) (*os.F
 			return nil, err
 		}
 	}
+	// plain rename: a socket does not outlast a loss of power
 	if err := os.Rename(name, path); err != nil {
 		return nil, err
 	}

@@ -21,6 +21,7 @@ func createLocked(path string) (*os.File, error) {
 		return nil, err
 	}
 	if err = unix.Flock(int(f.Fd()), unix.LOCK_EX); err == nil {
+		// plain rename: a lock does not outlast a loss of power
 		err = os.Rename(f.Name(), path)
 	}
 	return f, err

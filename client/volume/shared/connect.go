@@ -141,6 +141,7 @@ func (s *Store) startClaimed(ctx context.Context, l *volumes.Layout, size int64)
 		_, stopErr := s.stop(ctx, d)
 		return "", errors.Join(err, stopErr)
 	}
+	// plain rename: a socket does not outlast a loss of power
 	return name, os.Rename(e.socket, s.socket(string(l.ID)))
 }
 

@@ -63,6 +63,7 @@ func (s *Store) closeBarrier(ctx context.Context, id structs.VolumeID, limit tim
 	if err := s.cfg.Step(); err != nil {
 		return nil, err
 	}
+	// plain rename: a socket does not outlast a loss of power
 	if err := os.Rename(socket, barrier.Behind); err != nil {
 		return nil, err
 	}

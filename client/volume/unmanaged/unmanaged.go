@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // Folder is the path of the folder, which need not exist.
@@ -103,13 +104,10 @@ func (f Folder) Add(path, name string) error {
 	if err := os.MkdirAll(string(f), 0o700); err != nil {
 		return err
 	}
-	if err := syncPath(path); err != nil {
+	if err := atomicfile.Replace(path, f.Path(name)); err != nil {
 		return err
 	}
-	if err := os.Rename(path, f.Path(name)); err != nil {
-		return err
-	}
-	return errors.Join(syncPath(string(f)), syncPath(filepath.Dir(string(f))))
+	return atomicfile.Sync(filepath.Dir(string(f)))
 }
 
 // Remove removes the file with a name. A missing one is success.
@@ -121,12 +119,4 @@ func (f Folder) Remove(name string) error {
 		return err
 	}
 	return nil
-}
-
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 const (
@@ -44,7 +45,7 @@ func pathError(op, path string, err error) error {
 
 func (machine) Remove(path string) error { return classify(os.RemoveAll(path)) }
 
-func (machine) Rename(from, to string) error { return classify(os.Rename(from, to)) }
+func (machine) Rename(from, to string) error { return classify(atomicfile.Rename(from, to)) }
 
 func (machine) Space(dir string) (total, free int64, err error) {
 	var size, available uint64

@@ -34,6 +34,7 @@ func (h *Host) handleFile(r request) (response, error) {
 		if h.held(path) || h.held(filepath.Clean(r.Text)) {
 			return response{}, fmt.Errorf("rename %s: %w", path, wmi.ErrInUse)
 		}
+		// plain rename: only tests use it
 		return response{}, os.Rename(r.Path, r.Text)
 	case "ClearSparse":
 		return response{}, h.markSolid(path)

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -103,19 +104,10 @@ func (i *Initiator) othersPaths(use string) (all []driver.ISCSIPath, err error) 
 
 func (i *Initiator) record(use string, paths []driver.ISCSIPath) error {
 	raw, _ := json.Marshal(paths) // of strings and numbers
-	fresh := filepath.Join(i.Records, ".new")
 	if err := errors.Join(os.MkdirAll(i.Records, 0o700), os.MkdirAll(i.Links, 0o755)); err != nil {
 		return err
 	}
-	file, err := os.Create(fresh)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(raw)
-	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(fresh, filepath.Join(i.Records, use))
+	return atomicfile.Write(filepath.Join(i.Records, use), raw, 0o600)
 }
 
 // Connect makes the link of a use, unless it exists. One path is enough: lost says why the others

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // stallTimeout is how long another server may take for one chunk or answer.
@@ -181,7 +181,7 @@ func (s *Store) fetch(ctx context.Context, p objects.Piece, replace bool, fill f
 		return diskError(err)
 	}
 	s.noteArrival(p.Blob)
-	return diskError(blob.SyncFolder(filepath.Dir(final)))
+	return diskError(atomicfile.Sync(filepath.Dir(final)))
 }
 
 func (s *Store) receive(ctx context.Context, req *storeRequest, w io.Writer) (err error) {

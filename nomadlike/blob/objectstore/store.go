@@ -32,6 +32,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // Cluster is the part of nomadlike.Core that a Store uses.
@@ -181,7 +182,7 @@ func (s *Store) makeFolder(path string) error {
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := blob.SyncFolder(filepath.Dir(path)); err != nil {
+	if err := atomicfile.Sync(filepath.Dir(path)); err != nil {
 		return err
 	}
 	s.folders.Store(path, true)
@@ -204,6 +205,7 @@ func (s *Store) inFolder(path string, create func() error) (err error) {
 
 // move renames a file. That is not durable until its new folder is synced.
 func (s *Store) move(from, to string) error {
+	// plain rename: an upload syncs the folder, and a repair repeats other moves
 	return s.inFolder(to, func() error { return os.Rename(from, to) })
 }
 

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // session is this process's side of an objects.Session. Store.sessionMu guards it.
@@ -154,7 +154,7 @@ func (w *Writer) Spread(ctx context.Context) (objects.Piece, error) {
 	for _, addr := range first {
 		send(addr)
 	}
-	if err := errors.Join(w.sync(), blob.SyncFolder(filepath.Dir(w.f.Name()))); err != nil {
+	if err := errors.Join(w.sync(), atomicfile.Sync(filepath.Dir(w.f.Name()))); err != nil {
 		return objects.Piece{}, err
 	}
 	w.spread, err = true, errTooFew

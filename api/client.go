@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 // TokenFunc returns an identity token. With fresh it must get a new one, because the agent rejected
@@ -24,7 +26,7 @@ type TokenFunc func(ctx context.Context, fresh bool) (string, error)
 type Config struct {
 	Address string       // scheme://host:port of any agent
 	Token   TokenFunc    // nil sends no token, which only Health, Bootstrap and ResetPassword accept
-	HTTP    *http.Client // nil: http.DefaultClient
+	HTTP    *http.Client // nil: http.DefaultClient. Without a CheckRedirect, redirect.Check applies
 	Region  string       // of a federation, to which the agent forwards the requests; "" is its own
 }
 
@@ -212,7 +214,11 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 		}
 		request.Header.Set("X-Auth-Token", token)
 	}
-	response, err := Retry(request, c.http.Do)
+	sender := *c.http
+	if sender.CheckRedirect == nil {
+		sender.CheckRedirect = redirect.Check
+	}
+	response, err := Retry(request, sender.Do)
 	if err != nil {
 		return nil, explain(c.base, err)
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/command/agent"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -167,7 +168,8 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 		return nil, err
 	}
 	client := g.httpClient(l.tls)
-	retrying := http.Client{Transport: retryTransport{client.Transport}} // the native client retries by itself
+	retrying := client
+	retrying.Transport = retryTransport{client.Transport} // the native client retries by itself
 	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(retrying))
 	if err != nil {
 		failed := fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), g.loginAdvice(l, err))
@@ -283,7 +285,7 @@ func (g *generalFlags) tlsConfig() (*tls.Config, error) {
 func (g *generalFlags) httpClient(config *tls.Config) http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = config
-	client := http.Client{Transport: transport}
+	client := http.Client{Transport: transport, CheckRedirect: redirect.Check}
 	if g.log != nil {
 		client.Transport = debugTransport{client.Transport, g.log}
 	}
@@ -303,7 +305,9 @@ func (t retryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // CloseIdleConnections lets http.Client reach the transport below.
 func (t retryTransport) CloseIdleConnections() {
-	(&http.Client{Transport: t.next}).CloseIdleConnections()
+	if next, ok := t.next.(interface{ CloseIdleConnections() }); ok {
+		next.CloseIdleConnections()
+	}
 }
 
 // refusal is an error response with the message of the API. It wraps the error of the SDK, which has

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -102,15 +103,9 @@ func download(ctx context.Context, address string) (*source, error) {
 	request.Header.Set("Accept-Encoding", "identity") // checksums are those of the stored file
 	request.Close = true
 	client := http.Client{CheckRedirect: func(next *http.Request, before []*http.Request) error {
-		switch {
-		case len(before) >= 10:
-			return errors.New("too many redirects")
-		case request.URL.Scheme == "https" && next.URL.Scheme != "https":
-			return fmt.Errorf("redirected to %s, which is not encrypted", shownSource(next.URL.String()))
-		}
 		next.Close = true
 		next.Header.Del("Referer") // has the query
-		return nil
+		return redirect.Check(next, before)
 	}}
 	response, err := client.Do(request)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stmcginnis/gofish"
 	schema "github.com/stmcginnis/gofish/redfish"
+
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 const (
@@ -32,7 +34,7 @@ type bmc struct {
 func dial(ctx context.Context, c *config) (*bmc, error) {
 	client, err := gofish.ConnectContext(ctx, gofish.ClientConfig{Endpoint: "https://" + c.url.Host,
 		Username: c.machine.Username, Password: c.machine.Password, BasicAuth: true,
-		HTTPClient: &http.Client{Timeout: requestTimeout,
+		HTTPClient: &http.Client{Timeout: requestTimeout, CheckRedirect: redirect.Check,
 			Transport: &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true}}})
 	if err != nil {
 		return nil, fmt.Errorf("connect to the BMC: %w", err)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 const (
@@ -45,6 +46,7 @@ type vcenter struct {
 func newVCenter(c *config, logger hclog.Logger) *vcenter {
 	v := &vcenter{config: c, logger: logger, soap: soap.NewClient(c.url, false)}
 	v.soap.DefaultTransport().TLSClientConfig.RootCAs = c.roots
+	v.soap.CheckRedirect = redirect.Check
 	return v
 }
 

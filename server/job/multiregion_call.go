@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 // regionCall takes the next step of a rollout in one region, through that region's API. A step can be repeated,
@@ -27,7 +28,7 @@ type regionCall struct {
 // open sets the client and the spec.
 func (c *regionCall) open(transport http.RoundTripper, token string) {
 	c.client, _ = api.New(api.Config{Address: "http://region", // the transport ignores it
-		HTTP:  &http.Client{Transport: transport},
+		HTTP:  &http.Client{Transport: transport, CheckRedirect: redirect.Check},
 		Token: func(context.Context, bool) (string, error) { return token, nil }})
 	_ = json.Unmarshal(c.target.Spec, &c.spec) // parseRollout has written it
 }

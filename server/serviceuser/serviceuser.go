@@ -13,6 +13,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 // Account describes a service user.
@@ -50,11 +51,10 @@ func (s *Session) Provider(ctx context.Context) (*gophercloud.ProviderClient, er
 		return s.provider, nil
 	}
 	a := &s.account
-	p, err := openstack.NewClient(a.AuthURL)
+	p, err := NewProvider(a.AuthURL, s.transport)
 	if err != nil {
 		return nil, err
 	}
-	p.HTTPClient.Transport = s.transport
 	login := gophercloud.AuthOptions{IdentityEndpoint: a.AuthURL, Username: a.Username, Password: a.Password,
 		DomainName: cmp.Or(a.UserDomain, "Default"), AllowReauth: true,
 		Scope: &gophercloud.AuthScope{ProjectName: a.Project, DomainName: cmp.Or(a.ProjectDomain, "Default")}}
@@ -66,9 +66,22 @@ func (s *Session) Provider(ctx context.Context) (*gophercloud.ProviderClient, er
 	return p, nil
 }
 
+// NewProvider returns a client that can log in at an Identity service. transport may be nil.
+func NewProvider(authURL string, transport http.RoundTripper) (*gophercloud.ProviderClient, error) {
+	p, err := openstack.NewClient(authURL)
+	if err == nil {
+		p.HTTPClient = httpClient(transport)
+	}
+	return p, err
+}
+
+func httpClient(transport http.RoundTripper) http.Client {
+	return http.Client{Transport: transport, CheckRedirect: redirect.Check}
+}
+
 // WithToken returns a client that sends a user's token, and does not renew it. transport may be nil.
 func WithToken(token string, transport http.RoundTripper) *gophercloud.ProviderClient {
-	p := &gophercloud.ProviderClient{HTTPClient: http.Client{Transport: transport}}
+	p := &gophercloud.ProviderClient{HTTPClient: httpClient(transport)}
 	p.SetToken(token)
 	return p
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 // maxVendorData limits the answer of a vendor data service, in bytes.
@@ -68,7 +69,8 @@ func NewVendorData(cfg VendorDataConfig) (*VendorData, error) {
 	}
 	dialer := &net.Dialer{Timeout: cfg.ConnectTimeout}
 	v.client = &http.Client{
-		Timeout: cfg.ConnectTimeout + cfg.ReadTimeout,
+		CheckRedirect: redirect.Check,
+		Timeout:       cfg.ConnectTimeout + cfg.ReadTimeout,
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext,
 			TLSHandshakeTimeout: cfg.ConnectTimeout, ResponseHeaderTimeout: cfg.ReadTimeout, DisableKeepAlives: true},
 	}

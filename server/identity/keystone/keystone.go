@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
-	"github.com/gophercloud/gophercloud/v2/openstack"
 	"github.com/hashicorp/go-hclog"
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/semaphore"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 // Defaults of the configuration, and fixed limits.
@@ -216,9 +216,5 @@ func (c *Config) options() gophercloud.AuthOptions {
 }
 
 func (c *Config) provider() (*gophercloud.ProviderClient, error) {
-	p, err := openstack.NewClient(c.AuthURL)
-	if err == nil && c.Transport != nil {
-		p.HTTPClient.Transport = c.Transport
-	}
-	return p, err
+	return serviceuser.NewProvider(c.AuthURL, c.Transport)
 }

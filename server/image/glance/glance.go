@@ -13,14 +13,13 @@ import (
 	"errors"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
-	"github.com/gophercloud/gophercloud/v2/openstack"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 // Config describes the Glance service and the service user. The user's role must permit reading and
@@ -43,11 +42,9 @@ type Config struct {
 
 // Client is a client of one Glance service. It is safe for concurrent use.
 type Client struct {
-	cfg Config
-	log hclog.Logger
-
-	mu  sync.Mutex
-	own *gophercloud.ServiceClient // nil before the first login; guarded by mu
+	cfg     Config
+	log     hclog.Logger
+	session *serviceuser.Session
 }
 
 // New returns a client. It does not connect yet, so the agent can start while Glance is down.
@@ -72,7 +69,9 @@ func New(c Config) *Client {
 		}
 		c.Transport = f
 	}
-	return &Client{cfg: c, log: c.Logger}
+	account := serviceuser.Account{AuthURL: c.AuthURL, Username: c.Username, Password: c.Password,
+		UserDomain: c.UserDomain, Project: c.Project, ProjectDomain: c.ProjectDomain}
+	return &Client{cfg: c, log: c.Logger, session: serviceuser.NewSession(account, c.Transport, "access images")}
 }
 
 // root removes the version that many catalogs have in an endpoint. With it, Glance would answer 404 for every image.
@@ -87,41 +86,17 @@ func (c *Client) service(p *gophercloud.ProviderClient) *gophercloud.ServiceClie
 
 // withToken returns a client that sends a user's token. The token is not renewed.
 func (c *Client) withToken(token string) *gophercloud.ServiceClient {
-	p := &gophercloud.ProviderClient{HTTPClient: http.Client{Transport: c.cfg.Transport}}
-	p.SetToken(token)
-	return c.service(p)
+	return c.service(serviceuser.WithToken(token, c.cfg.Transport))
 }
 
 // ownSession returns a client that is logged in as the service user. It renews its token when
 // Glance refuses it.
 func (c *Client) ownSession(ctx context.Context) (*gophercloud.ServiceClient, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.own != nil {
-		return c.own, nil
-	}
-	p, err := openstack.NewClient(c.cfg.AuthURL)
+	p, err := c.session.Provider(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if c.cfg.Transport != nil {
-		p.HTTPClient.Transport = c.cfg.Transport
-	}
-	domain := func(name string) string {
-		if name == "" {
-			return "Default"
-		}
-		return name
-	}
-	login := gophercloud.AuthOptions{IdentityEndpoint: c.cfg.AuthURL, Username: c.cfg.Username,
-		Password: c.cfg.Password, DomainName: domain(c.cfg.UserDomain), AllowReauth: true,
-		Scope: &gophercloud.AuthScope{ProjectName: c.cfg.Project, DomainName: domain(c.cfg.ProjectDomain)}}
-	if err := openstack.AuthenticateV3(ctx, p, &login, gophercloud.EndpointOpts{}); err != nil {
-		return nil, structs.Errorf(structs.KindUnavailable, "cannot log in to %s to access images: %s",
-			c.cfg.AuthURL, reason(err))
-	}
-	c.own = c.service(p)
-	return c.own, nil
+	return c.service(p), nil
 }
 
 // Check logs in and sends a request, so that a wrong address or password is reported when the agent
@@ -173,16 +148,6 @@ func (c *Client) failure(err error) error {
 			return structs.Errorf(kind, "The Image service refused: %s.", http.StatusText(code.Actual))
 		}
 	}
-	c.log.Warn("request to the Image service failed", "endpoint", c.cfg.Endpoint, "error", reason(err))
+	c.log.Warn("request to the Image service failed", "endpoint", c.cfg.Endpoint, "error", serviceuser.Reason(err))
 	return structs.Errorf(structs.KindUnavailable, "The Image service is unavailable. Try again later.")
-}
-
-// reason returns the text of an error without the request and response, which may contain tokens or
-// passwords.
-func reason(err error) string {
-	var code gophercloud.ErrUnexpectedResponseCode
-	if errors.As(err, &code) {
-		return http.StatusText(code.Actual)
-	}
-	return err.Error()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stmcginnis/gofish/redfish"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
 
 // Redfish is a fence agent for the Redfish API.
@@ -38,7 +39,8 @@ func (a Redfish) session(ctx context.Context, use func(*controller) error) error
 	}
 	c, err := gofish.ConnectContext(ctx, gofish.ClientConfig{Endpoint: u.Scheme + "://" + u.Host,
 		Username: a.Username, Password: a.Password, BasicAuth: true,
-		HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: a.TLS, DisableKeepAlives: true}}})
+		HTTPClient: &http.Client{CheckRedirect: redirect.Check,
+			Transport: &http.Transport{TLSClientConfig: a.TLS, DisableKeepAlives: true}}})
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", u.Host, err)
 	}

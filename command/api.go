@@ -17,6 +17,7 @@ import (
 
 	"github.com/posener/complete"
 
+	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 	"github.com/kilonova-cloud/kilonova/server/termtext"
 )
 
@@ -170,6 +171,7 @@ func (t debugTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil {
 		result = strings.TrimSpace(response.Status + " " + response.Header.Get("X-Openstack-Request-Id"))
 	}
-	t.log.notef("%s %s: %s, %s", r.Method, r.URL.Redacted(), result, time.Since(began).Round(time.Millisecond))
+	t.log.notef("%s %s: %s, %s", r.Method, userinfo.Hide(r.URL.String()), result,
+		time.Since(began).Round(time.Millisecond))
 	return response, err
 }

@@ -23,7 +23,7 @@ var harmless = []string{"Accept", "Accept-Encoding", "Range", "User-Agent"}
 // needs. Nothing goes from https to http.
 func Check(next *http.Request, via []*http.Request) error {
 	first, last := via[0], via[len(via)-1]
-	elsewhere := func(r *http.Request) bool { return !SameServer(first.URL, r.URL) }
+	elsewhere := func(r *http.Request) bool { return !sameServer(first.URL, r.URL) }
 	switch {
 	case len(via) >= maxRedirects:
 		return errors.New("too many redirects")
@@ -39,9 +39,9 @@ func Check(next *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// SameServer reports whether the credentials for from may go to another URL: one with the same scheme, host and
+// sameServer reports whether the credentials for from may go to another URL: one with the same scheme, host and
 // port, or with https in place of http on the same host.
-func SameServer(from, to *url.URL) bool {
+func sameServer(from, to *url.URL) bool {
 	if !strings.EqualFold(from.Hostname(), to.Hostname()) {
 		return false
 	}

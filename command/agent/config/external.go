@@ -2,7 +2,9 @@ package config
 
 import (
 	"cmp"
+	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
@@ -28,6 +30,9 @@ type External struct {
 	CAFile string `hcl:"ca_file,optional" unset:"that of identity"`
 
 	Password string `json:"password" secret:"true"`
+	// The userinfo of the URLs is kept apart, because they appear in logs, errors and the catalog.
+	EndpointLogin string `json:"endpoint_login" secret:"true"`
+	AuthLogin     string `json:"auth_login" secret:"true"`
 }
 
 // externalService completes the settings of a service at path that another one replaces. It takes
@@ -41,7 +46,12 @@ func (r *resolver) externalService(path, mode, example string, g *External) {
 	if g.PasswordFile == "" && (g.Username != "" || k.Password == "") {
 		r.errorf(path+".password_file", `missing (mode = %q requires the password of its user)`, mode)
 	}
-	g.AuthURL, g.Username = cmp.Or(g.AuthURL, k.AuthURL), cmp.Or(g.Username, k.Username)
+	g.Endpoint, g.EndpointLogin = userinfo.Cut(g.Endpoint)
+	g.AuthURL, g.AuthLogin = userinfo.Cut(g.AuthURL)
+	if g.AuthURL == "" {
+		g.AuthURL, g.AuthLogin = k.AuthURL, k.AuthLogin
+	}
+	g.Username = cmp.Or(g.Username, k.Username)
 	g.UserDomain = cmp.Or(g.UserDomain, k.UserDomain, "Default")
 	g.Project, g.ProjectDomain = cmp.Or(g.Project, k.Project), cmp.Or(g.ProjectDomain, k.ProjectDomain, "Default")
 	g.CAFile = cmp.Or(g.CAFile, k.CAFile)
@@ -62,4 +72,14 @@ func (r *resolver) externalService(path, mode, example string, g *External) {
 func (g *External) account() serviceuser.Account {
 	return serviceuser.Account{AuthURL: g.AuthURL, Username: g.Username, Password: g.Password,
 		UserDomain: g.UserDomain, Project: g.Project, ProjectDomain: g.ProjectDomain}
+}
+
+// transport returns the transport to the service, its further endpoints and its Identity service.
+func (g *External) transport(fallbacks ...string) (http.RoundTripper, error) {
+	t, err := trusting(g.CAFile)
+	t = userinfo.Transport(t, g.AuthURL, g.AuthLogin)
+	for _, endpoint := range append([]string{g.Endpoint}, fallbacks...) {
+		t = userinfo.Transport(t, endpoint, g.EndpointLogin)
+	}
+	return t, err
 }

@@ -26,7 +26,7 @@ func TestGlanceProblems(t *testing.T) {
 			endpoint = "http://a"
 			auth_url = "http://k"
 			fallback_endpoints = ["http://b:92920", "http://u:secret@k"]`,
-			[]string{"fallback_endpoints: invalid port 92920", `invalid URL "http://u:xxxxx@k"`,
+			[]string{"fallback_endpoints: invalid port 92920", `invalid URL "http://xxxxx@k"`,
 				"username: missing", "project: missing", "password_file: missing"}},
 		"query": {"mode = \"glance\"\nendpoint = \"http://a?x\"\nauth_url = \"http://k\"",
 			[]string{`invalid URL "http://a?x"`, "username: missing", "project: missing", "password_file: missing"}},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 )
@@ -89,7 +90,8 @@ type Keystone struct {
 	// Absolute path of CA certificates (PEM) to trust in addition to the system's.
 	CAFile string `hcl:"ca_file,optional"`
 
-	Password string `json:"password" secret:"true"`
+	Password  string `json:"password" secret:"true"`
+	AuthLogin string `json:"auth_login" secret:"true"` // as in External
 }
 
 func (r *resolver) identity() {
@@ -114,6 +116,7 @@ func (r *resolver) identity() {
 
 func (r *resolver) keystone(k *Keystone) {
 	k.Password = r.secret(identityPath, "password", "", k.PasswordFile)
+	k.AuthURL, k.AuthLogin = userinfo.Cut(k.AuthURL)
 	r.url(identityPath+".auth_url", k.AuthURL, "https://keystone.example.org/v3")
 	for name, value := range map[string]string{"username": k.Username, "project": k.Project,
 		"password_file": k.PasswordFile} {
@@ -143,6 +146,7 @@ func (k *Keystone) Authenticator(logger hclog.Logger) (*keystone.Authenticator, 
 	if err != nil {
 		return nil, err
 	}
+	transport = userinfo.Transport(transport, k.AuthURL, k.AuthLogin)
 	return keystone.New(keystone.Config{AuthURL: k.AuthURL, Username: k.Username, Password: k.Password,
 		UserDomain: k.UserDomain, Project: k.Project,
 		ProjectDomain: k.ProjectDomain, CacheTime: k.CacheTime, Transport: transport, Logger: logger}), nil

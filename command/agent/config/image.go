@@ -195,7 +195,7 @@ func (r *resolver) s3Store(b *S3Store) {
 
 // Client returns a client of the Glance.
 func (i *Image) Client(logger hclog.Logger) (*glance.Client, error) {
-	transport, err := trusting(i.CAFile)
+	transport, err := i.transport(i.FallbackEndpoints...)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (r *resolver) serverNetwork() {
 
 // Client returns a client of the Neutron.
 func (n *ServerNetwork) Client(logger hclog.Logger) (*neutron.Client, error) {
-	transport, err := trusting(n.CAFile)
+	transport, err := n.transport()
 	if err != nil {
 		return nil, err
 	}

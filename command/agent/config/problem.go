@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 )
 
 // Problem is one error in a configuration.
@@ -29,7 +31,7 @@ func (p Problems) Error() string {
 }
 
 func (p *Problems) add(where, format string, args ...any) {
-	*p = append(*p, Problem{Where: where, What: fmt.Sprintf(format, args...)})
+	*p = append(*p, Problem{Where: where, What: userinfo.Hide(fmt.Sprintf(format, args...))})
 }
 
 // sort orders the problems by file, line and column.

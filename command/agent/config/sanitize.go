@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"reflect"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 )
 
 // hidden replaces secrets in sanitized output.
@@ -18,6 +20,9 @@ func (c *Config) Sanitized() map[string]any {
 func sanitize(v reflect.Value) any {
 	if d, ok := v.Interface().(time.Duration); ok {
 		return d.String()
+	}
+	if text, ok := v.Interface().(string); ok {
+		return userinfo.Hide(text)
 	}
 	switch v.Kind() {
 	case reflect.Struct:

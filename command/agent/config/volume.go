@@ -39,7 +39,7 @@ func (r *resolver) serverVolume() {
 
 // Client returns a client of the Cinder.
 func (v *ServerVolume) Client(logger hclog.Logger) (*cinder.Client, error) {
-	transport, err := trusting(v.CAFile)
+	transport, err := v.transport()
 	if err != nil {
 		return nil, err
 	}

@@ -181,8 +181,8 @@ server {
 
   volume {
     mode           = "cinder"
-    endpoint       = "https://cinder.example.org:8776/v3"
-    auth_url       = "https://identity.example.org/v3"
+    endpoint       = "https://proxy:hunter2@cinder.example.org:8776/v3"
+    auth_url       = "https://proxy:hunter2@identity.example.org/v3"
     username       = "volumes"
     password_file  = "DIR/cinder-password"
     user_domain    = "Services"
@@ -194,8 +194,8 @@ server {
   network {
     mode           = "neutron"
     mtu            = 9000
-    endpoint       = "https://neutron.example.org:9696"
-    auth_url       = "https://identity.example.org/v3"
+    endpoint       = "https://proxy:hunter2@neutron.example.org:9696"
+    auth_url       = "https://proxy:hunter2@identity.example.org/v3"
     username       = "networks"
     password_file  = "DIR/neutron-password"
     user_domain    = "Services"
@@ -246,8 +246,8 @@ server {
 
   image {
     mode           = "glance"
-    endpoint       = "https://glance.example.org:9292"
-    auth_url       = "https://identity.example.org/v3"
+    endpoint       = "https://proxy:hunter2@glance.example.org:9292"
+    auth_url       = "https://proxy:hunter2@identity.example.org/v3"
     username       = "images"
     password_file  = "DIR/glance-password"
     user_domain    = "Services"
@@ -296,7 +296,7 @@ server {
 
   identity {
     mode           = "keystone"
-    auth_url       = "https://keystone.example.org/v3"
+    auth_url       = "https://proxy:hunter2@keystone.example.org/v3"
     username       = "kilonova"
     password_file  = "DIR/keystone-password"
     user_domain    = "Services"

@@ -197,9 +197,9 @@ e2e-long: build package ## All of these, with kills at every step of moves and t
 	$(PLAYWRIGHT) --project=pages
 	$(MAKE) --no-print-directory e2e-host
 
-build/released/kilonova: internal/released/commit
+build/released/kilonova: internal/released/commits
 	rm -rf $(@D) && mkdir -p $(@D)/source
-	git archive $$(cat $<) | tar -xC $(@D)/source
+	git archive $$(tail -n 1 $<) | tar -xC $(@D)/source
 	go build -C $(@D)/source -o ../kilonova .
 	rm -rf $(@D)/source
 

@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/kilonova-cloud/kilonova/internal/released"
 )
 
 // plainRegion is one server on loopback, without TLS.
@@ -71,9 +69,10 @@ func (r *plainRegion) login() string {
 }
 
 // The data directory of the release becomes the authoritative region, and opens the port of the regions only then.
-func TestReleasedDataLeadsRegions(t *testing.T) {
-	old := filepath.Join(buildCommit(t, released.Commit()), "kilonova")
-	t.Parallel()
+func TestReleasedDataLeadsRegions(t *testing.T) { eachRelease(t, testReleasedDataLeadsRegions) }
+
+func testReleasedDataLeadsRegions(t *testing.T, dir string) {
+	old := filepath.Join(dir, "kilonova")
 	start := func(name, bin string) (*agent, *plainRegion) {
 		a := &agent{t: t, name: name, ip: nextNet() + ".1", dir: t.TempDir(), bin: bin}
 		conf := filepath.Join(a.dir, "agent.hcl")

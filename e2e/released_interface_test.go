@@ -21,13 +21,19 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/released"
 )
 
-// The Go packages, the driver protocol, the routes and the command line of the release are all still there.
+// The Go packages, the driver protocol, the routes and the command line of each release are all still there.
 // command/agent/config tests its settings.
 func TestReleasedInterfaces(t *testing.T) {
-	old := buildCommit(t, released.Commit())
 	program, err := binary()
 	require.NoError(t, err)
-	oldPackages, newPackages := publicPackages(t, old), publicPackages(t, "..")
+	newPackages, newCommands := publicPackages(t, ".."), commandLine(t, program)
+	released.Each(t, func(t *testing.T, commit string) {
+		testReleasedInterfaces(t, buildCommit(t, commit), newPackages, newCommands)
+	})
+}
+
+func testReleasedInterfaces(t *testing.T, old string, newPackages map[string]*types.Package, newCommands []string) {
+	oldPackages := publicPackages(t, old)
 	for path, was := range oldPackages {
 		require.Contains(t, newPackages, path)
 		for _, change := range apidiff.Changes(was, newPackages[path]).Changes {
@@ -42,7 +48,8 @@ func TestReleasedInterfaces(t *testing.T) {
 	}{
 		{"driverpb.InstanceRef.InstanceId protobuf:bytes,1", wireFields(oldPackages), wireFields(newPackages)},
 		{"`/compute/v2.1` POST `/servers` 2.104", routes(t, old), routes(t, "..")},
-		{"instance run -flavor", commandLine(t, filepath.Join(old, "kilonova")), commandLine(t, program)},
+		{"/v1 GET /hosts", walkedRoutes(t, old), walkedRoutes(t, "..")},
+		{"instance run -flavor", commandLine(t, filepath.Join(old, "kilonova")), newCommands},
 		{"libvirt virt_type", driverSettings(t, old), driverSettings(t, "..")},
 	} {
 		assert.True(t, slices.Contains(c.old, c.known), "the release lacks %s", c.known)
@@ -88,6 +95,7 @@ func wireFields(all map[string]*types.Package) (fields []string) {
 
 var (
 	routeRow      = regexp.MustCompile("^\\| ([A-Z]+) \\| (`[^`]*`) \\|")
+	actionRow     = regexp.MustCompile("^\\| ([A-Z][a-z]\\w+) \\| `") // of EC2 and S3
 	microversions = regexp.MustCompile(`^(from )?(\d\.)(\d+)(?: to \d\.(\d+))?$`)
 	newestVersion = regexp.MustCompile(`^Microversions \S+ to \d\.(\d+)`)
 )
@@ -112,6 +120,8 @@ func routes(t *testing.T, dir string) (all []string) {
 				newest = m[1]
 			} else if strings.HasPrefix(line, "| method |") {
 				columns = cells
+			} else if m := actionRow.FindStringSubmatch(line); m != nil {
+				all = append(all, filepath.Base(page)+" "+m[1])
 			} else if m := routeRow.FindStringSubmatch(line); m != nil && cell("success") != "" {
 				route := strings.TrimSpace(strings.Join([]string{prefix, m[1], m[2], cell("action")}, " "))
 				all = append(all, route)
@@ -119,6 +129,22 @@ func routes(t *testing.T, dir string) (all []string) {
 					all = append(all, route+" "+v)
 				}
 			}
+		}
+	}
+	return all
+}
+
+// walkedRoutes returns the routes below /v1 that server/walk has for a checkout. Its test keeps the file equal to the
+// route tables, while the pages of some releases lack routes.
+func walkedRoutes(t *testing.T, dir string) (all []string) {
+	text, err := os.ReadFile(filepath.Join(dir, "server/walk/testdata/routes.tsv"))
+	require.NoError(t, err)
+	var prefix string
+	for line := range strings.Lines(string(text)) {
+		if section, ok := strings.CutPrefix(line, "["); ok {
+			prefix, _, _ = strings.Cut(section, " ")
+		} else if route, _, ok := strings.Cut(line, "\t"); ok && strings.HasPrefix(prefix, "/v1") {
+			all = append(all, prefix+" "+route)
 		}
 	}
 	return all
@@ -165,10 +191,12 @@ func commandLine(t *testing.T, program string, words ...string) (all []string) {
 	return all
 }
 
-// driverSettings returns the keys in the plugin blocks of the built-in drivers.
+// driverSettings returns the keys in the plugin blocks of the drivers.
 func driverSettings(t *testing.T, dir string) (all []string) {
-	for _, name := range []string{"libvirt", "fake"} {
-		text, err := os.ReadFile(filepath.Join(dir, "drivers", name, "config.go"))
+	files, _ := filepath.Glob(filepath.Join(dir, "drivers", "*", "config.go"))
+	for _, file := range files {
+		name := filepath.Base(filepath.Dir(file))
+		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		for _, m := range wireTag.FindAllStringSubmatch(string(text), -1) {
 			all = append(all, name+" "+m[2])

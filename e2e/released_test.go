@@ -45,10 +45,22 @@ func buildCommit(t *testing.T, commit string) string {
 	return dir
 }
 
-// The command line and the example driver of the release work with this agent.
-func TestReleasedPrograms(t *testing.T) {
-	old := buildCommit(t, released.Commit())
+// eachRelease runs a parallel subtest for each release, with the result of buildCommit.
+func eachRelease(t *testing.T, test func(t *testing.T, dir string)) {
+	for _, commit := range released.Commits() {
+		buildCommit(t, commit)
+	}
 	t.Parallel()
+	released.Each(t, func(t *testing.T, commit string) {
+		t.Parallel()
+		test(t, buildCommit(t, commit))
+	})
+}
+
+// The command line and the example driver of each release work with this agent.
+func TestReleasedPrograms(t *testing.T) { eachRelease(t, testReleasedPrograms) }
+
+func testReleasedPrograms(t *testing.T, old string) {
 	disk := filepath.Join(t.TempDir(), "disk")
 	require.NoError(t, os.WriteFile(disk, []byte(strings.Repeat("disk", 1024)), 0o600))
 	f := newSite(t, 1, 0, func(s *site) {
@@ -123,10 +135,11 @@ func (r *volumeSite) upgradeUnderWrites() {
 	})
 }
 
-// This program opens the data directories, the backup and the volume that the release has written.
-func TestReleasedData(t *testing.T) {
-	old := filepath.Join(buildCommit(t, released.Commit()), "kilonova")
-	t.Parallel()
+// This program opens the data directories, the backup and the volume that each release has written.
+func TestReleasedData(t *testing.T) { eachRelease(t, testReleasedData) }
+
+func testReleasedData(t *testing.T, dir string) {
+	old := filepath.Join(dir, "kilonova")
 	r := newVolumeSite(t, func(s *site) {
 		for _, a := range append(s.servers, s.clients...) {
 			a.bin = old

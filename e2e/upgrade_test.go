@@ -22,13 +22,18 @@ import (
 // raised is what the leader logs when all servers are upgraded.
 const raised = "raising the log format"
 
-// A cluster of the last release is upgraded agent by agent under load.
+// A cluster of each release is upgraded agent by agent under load. Without -long, only the latest release takes
+// more than one way.
 func TestRollingUpgrade(t *testing.T) {
-	previous := filepath.Join(buildCommit(t, released.Commit()), "kilonova")
-	t.Parallel()
-	t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
-	t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })
-	t.Run("large state", func(t *testing.T) { upgradeLargeState(t, previous) })
+	latest := buildCommit(t, released.Latest())
+	eachRelease(t, func(t *testing.T, dir string) {
+		previous := filepath.Join(dir, "kilonova")
+		t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
+		if dir == latest || *long {
+			t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })
+			t.Run("large state", func(t *testing.T) { upgradeLargeState(t, previous) })
+		}
+	})
 }
 
 func upgrade(t *testing.T, previous string, leaderLast bool) {

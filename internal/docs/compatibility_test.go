@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -26,17 +27,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
-	"github.com/kilonova-cloud/kilonova/server/identity"
-	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
 	"github.com/kilonova-cloud/kilonova/server/image"
-	imageapi "github.com/kilonova-cloud/kilonova/server/image/api"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
-	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	s3api "github.com/kilonova-cloud/kilonova/server/s3/api"
-	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the pages instead of comparing them")
@@ -55,22 +51,40 @@ func wholeCompute() *compute.Service {
 	return compute.New(nil, compute.Options{Legacy: true}, compute.Services{})
 }
 
+// pages sorts the services of an agent with all its parts into pages, so that none is left out.
 func pages(t *testing.T) []page {
-	return []page{
-		{"compute.md", "Compute", computeapi.Services(wholeCompute()), computeNotes(t)},
-		{"identity.md", "Identity", identityapi.Services(nil, nil, identity.Options{}), nil},
-		{"image.md", "Image", imageapi.Services(image.New(nil, image.Options{})), nil},
-		{"network.md", "Network", networkapi.Services(network.New(nil, network.Options{})), nil},
-		{"volume.md", "Block Storage", volumeapi.Services(nil), nil},
-		{"ec2.md", "EC2 and STS", ec2.Services(ec2.Options{}),
-			func(r *httpapi.Route) string { return ec2.Notes(r.Action) }},
-		{"s3.md", "S3", s3api.Services(s3api.Options{}),
-			func(r *httpapi.Route) string { return s3api.Notes(r.Action) }},
-		{"placement.md", "Placement", placementapi.Services(), nil},
-		{"native.md", "Kilonova's own API", append(native.Services(native.Options{Metrics: http.NotFoundHandler()}),
-			native.BootstrapService(""), native.MembershipService(nil), native.MonitorService(
-				hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard}))), nil},
+	rest := apis.Services(apis.Parts{Compute: wholeCompute(), Identity: &apis.Identity{},
+		Image: image.New(nil, image.Options{}), Network: network.New(nil, network.Options{}),
+		Volume: volume.New(nil, volume.Options{}), Native: native.Options{Metrics: http.NotFoundHandler()},
+		Log: hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})})
+	take := func(belongs func(*httpapi.Service) bool) []*httpapi.Service {
+		taken := slices.DeleteFunc(slices.Clone(rest), func(s *httpapi.Service) bool { return !belongs(s) })
+		rest = slices.DeleteFunc(rest, belongs)
+		return taken
 	}
+	below := func(prefix string) []*httpapi.Service {
+		return take(func(s *httpapi.Service) bool { return strings.HasPrefix(s.Prefix, prefix) })
+	}
+	named := func(names ...string) []*httpapi.Service {
+		return take(func(s *httpapi.Service) bool { return slices.Contains(names, s.Name) })
+	}
+	own := below("/v1")
+	slices.SortFunc(own, func(a, b *httpapi.Service) int { return strings.Compare(a.Prefix, b.Prefix) })
+	all := []page{
+		{"compute.md", "Compute", below("/compute"), computeNotes(t)},
+		{"identity.md", "Identity", below("/identity"), nil},
+		{"image.md", "Image", below("/image"), nil},
+		{"network.md", "Network", below("/network"), nil},
+		{"volume.md", "Block Storage", below("/volume"), nil},
+		{"ec2.md", "EC2 and STS", named("ec2", "sts"), func(r *httpapi.Route) string { return ec2.Notes(r.Action) }},
+		{"s3.md", "S3", named("s3"), func(r *httpapi.Route) string { return s3api.Notes(r.Action) }},
+		{"placement.md", "Placement", below("/placement"), nil},
+		{"native.md", "Kilonova's own API", own, nil},
+	}
+	for _, s := range rest {
+		t.Errorf("service %s at %q has no page", s.Name, s.Prefix)
+	}
+	return all
 }
 
 // TestCompatibilityPages compares the pages with the route tables, or writes them if -rewrite is

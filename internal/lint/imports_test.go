@@ -54,8 +54,8 @@ func TestImportsPointOneWay(t *testing.T) {
 			}
 		}
 	}
-	report(t, findings, "Imports point one way (design.md, section 2). Move shared code to the lower directory, or "+
-		"declare a small interface and let command/agent implement it:")
+	report(t, findings, "Imports point one way (CONTRIBUTING.md, Layout). Move shared code to the lower "+
+		"directory, or declare a small interface and let command/agent implement it:")
 	report(t, unknown, "Add these new directories to mayImport, with what they may import:")
 }
 

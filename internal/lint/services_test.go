@@ -49,22 +49,16 @@ func isListOfServices(t ast.Expr) bool {
 	return ok && isService(element.X)
 }
 
-// TestEveryServiceIsListed finds services that are missing where the agent and the documentation
-// list them.
+// TestEveryServiceIsListed finds services that are missing where the agent lists them.
 func TestEveryServiceIsListed(t *testing.T) {
 	all := sources(t)
 	found := apis(all)
 	require.Subset(t, found, map[string]bool{"server/compute/api": true, "server/identity/api": true,
 		"server/image/api": true, "server/native": true, "server/placement/api": true})
-	for _, list := range []struct{ file, advice string }{
-		{file: "command/agent/apis/apis.go", advice: "The agent does not serve these APIs. Add them to Services"},
-		{file: "internal/docs/compatibility_test.go",
-			advice: "These APIs have no page with their routes. Add them to pages and run make docs"},
-	} {
-		i := slices.IndexFunc(all, func(s *source) bool { return s.path == list.file })
-		require.GreaterOrEqual(t, i, 0, "%s has moved", list.file)
-		report(t, missing(found, all[i]), list.advice+" in "+list.file+":")
-	}
+	const list = "command/agent/apis/apis.go"
+	i := slices.IndexFunc(all, func(s *source) bool { return s.path == list })
+	require.GreaterOrEqual(t, i, 0, "%s has moved", list)
+	report(t, missing(found, all[i]), "The agent does not serve these APIs. Add them to Services in "+list+":")
 }
 
 // missing returns the APIs that a file does not import.

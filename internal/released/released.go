@@ -1,5 +1,5 @@
-// Package released gives tests the latest release, whose programs and data must keep working. The file
-// commit names it.
+// Package released gives tests the releases, whose programs and data must keep working. The file commits
+// lists them, the oldest first.
 package released
 
 import (
@@ -13,17 +13,27 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 )
 
-//go:embed commit
-var commit string
+//go:embed commits
+var commits string
 
-// Commit returns the hash of the latest release.
-func Commit() string { return strings.TrimSpace(commit) }
+// Commits returns the hashes of all releases, the oldest first.
+func Commits() []string { return strings.Fields(commits) }
 
-// File returns a file of the latest release, by its path from the top of the checkout.
-func File(t testing.TB, path string) string {
+// Latest returns the hash of the latest release.
+func Latest() string { return Commits()[len(Commits())-1] }
+
+// Each runs a subtest for each release.
+func Each(t *testing.T, test func(t *testing.T, commit string)) {
+	for _, commit := range Commits() {
+		t.Run(commit[:8], func(t *testing.T) { test(t, commit) })
+	}
+}
+
+// File returns a file of a release, by its path from the top of the checkout.
+func File(t testing.TB, commit, path string) string {
 	t.Helper()
-	Need(t, Commit())
-	text, err := exec.Command("git", "show", Commit()+":"+path).Output()
+	Need(t, commit)
+	text, err := exec.Command("git", "show", commit+":"+path).Output()
 	require.NoError(t, err, path)
 	return string(text)
 }

@@ -47,9 +47,11 @@ func TestFullFixtureSetsEverySetting(t *testing.T) {
 // The fixture of the release sets each of its settings.
 func TestReleasedSettings(t *testing.T) {
 	t.Parallel()
-	text := released.File(t, "command/agent/config/testdata/full.hcl")
-	_, problems := load(t, "-config", configtest.WriteFile(t, configtest.FixtureDir(t), "full.hcl", text))
-	require.Empty(t, problems)
+	released.Each(t, func(t *testing.T, commit string) {
+		text := released.File(t, commit, "command/agent/config/testdata/full.hcl")
+		_, problems := load(t, "-config", configtest.WriteFile(t, configtest.FixtureDir(t), "full.hcl", text))
+		require.Empty(t, problems)
+	})
 }
 
 func withoutLabels(path string) string {

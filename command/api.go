@@ -112,7 +112,7 @@ func isNative(path string) bool { return strings.HasPrefix(path+"/", "/v1/") }
 // rootOf returns the scheme and host that serve a path in the chosen region.
 func (c *connection) rootOf(ctx context.Context, path string) (string, error) {
 	if c.native.Region() == "" || isNative(path) {
-		return c.native.Address(), nil
+		return c.native.Address(), c.noAgent
 	}
 	own, err := c.ownRegion(ctx)
 	return own.URL, err

@@ -18,6 +18,8 @@ import (
 
 	"github.com/hashicorp/cli"
 	"github.com/posener/complete"
+
+	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 )
 
 // The program's exit codes.
@@ -130,7 +132,7 @@ func (a *adapter) Run(args []string) int {
 		fmt.Fprintln(s.Err, "interrupted")
 		return ExitInterrupted
 	}
-	s.notef("Error: %v", err)
+	s.notef("Error: %s", userinfo.Hide(err.Error()))
 	return ExitFailed
 }
 

@@ -135,5 +135,5 @@ func (s *session) names(ctx context.Context, word string) (names []string) {
 
 func (c *connection) nativeAPI() (*service, error) {
 	return &service{ServiceClient: &gophercloud.ServiceClient{ProviderClient: c.provider,
-		Endpoint: c.native.Address() + "/"}}, nil
+		Endpoint: c.native.Address() + "/"}}, c.noAgent
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/plugins/redirect"
+	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -45,7 +46,7 @@ type generalFlags struct {
 
 func (g *generalFlags) register(set *flag.FlagSet) {
 	set.StringVar(&g.address, "address", "", "`URL` of any server's HTTP API, for example "+defaultAddress+
-		". Default: $KILONOVA_ADDR, else the host of the cloud's auth URL")
+		". Default: $KILONOVA_ADDR, else the host of the cloud's auth URL, or with a Keystone that of its Compute API")
 	set.Func("cloud", "`NAME` of the cloud in clouds.yaml with the address and credentials. "+
 		"Default: $OS_CLOUD, else $OS_AUTH_URL and the other OS_ variables, else the cloud of kilonova init",
 		func(name string) error {
@@ -145,6 +146,7 @@ type connection struct {
 	endpoint gophercloud.EndpointOpts
 	settings cloudSettings // for the overrides of endpoints
 	native   *api.Client
+	noAgent  error       // set if native has the address of a Keystone
 	home     *connection // as it was before enter
 	password string      // of the login, if it has used one
 	// allProjects includes the items of other projects; for administrators.
@@ -164,6 +166,7 @@ func (s *session) connect(ctx context.Context) (*connection, error) {
 type refusedLogin struct{ error }
 
 func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, error) {
+	configured := l.auth.IdentityEndpoint
 	if err := l.redirect(g.explicitAddress()); err != nil {
 		return nil, err
 	}
@@ -171,6 +174,13 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	retrying := client
 	retrying.Transport = retryTransport{client.Transport} // the native client retries by itself
 	provider, err := config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(retrying))
+	redirected := configured != "" && configured != l.auth.IdentityEndpoint
+	answered := !errors.As(err, new(*url.Error))
+	// A server without the Identity API has a Keystone.
+	if err != nil && redirected && answered && lacksPath(ctx, &client, g.explicitAddress(), identity.Identity.Path) {
+		l.auth.IdentityEndpoint = configured
+		provider, err = config.NewProviderClient(ctx, l.auth, config.WithHTTPClient(retrying))
+	}
 	if err != nil {
 		failed := fmt.Errorf("log in at %s: %w%s", l.auth.IdentityEndpoint, friendly(err), g.loginAdvice(l, err))
 		if gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) {
@@ -180,8 +190,12 @@ func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, erro
 	}
 	provider.UserAgent.Prepend("kilonova/" + version.Number())
 	c := &connection{provider: provider, endpoint: l.endpoint, settings: l.settings, password: l.auth.Password}
-	c.native, err = api.New(api.Config{Address: l.auth.IdentityEndpoint, HTTP: &client,
-		Token: tokenFunc(provider), Region: g.chooseRegion(ctx, c, l.auth.IdentityEndpoint)})
+	native := api.Config{Address: cmp.Or(g.explicitAddress(), l.auth.IdentityEndpoint), HTTP: &client,
+		Token: tokenFunc(provider), Region: g.chooseRegion(ctx, c, l.auth.IdentityEndpoint)}
+	if g.explicitAddress() == "" && !c.hasOwnIdentity() {
+		c.findAgent(ctx, &native)
+	}
+	c.native, err = api.New(native)
 	return c, err
 }
 
@@ -254,7 +268,7 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 
 // anonymous returns a client of the agent's own API without credentials. It ignores the default region, because its
 // callers send a secret of the server at the address.
-func (s *session) anonymous() (*api.Client, error) {
+func (s *session) anonymous(ctx context.Context) (*api.Client, error) {
 	c := &cloudSettings{origin: fromEnvironment}
 	address, err := s.general.explicitAddress(), error(nil)
 	if address == "" { // else a named cloud need not exist yet
@@ -270,7 +284,11 @@ func (s *session) anonymous() (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.New(api.Config{Address: address, HTTP: new(s.general.httpClient(l.tls)), Region: s.general.region})
+	client := s.general.httpClient(l.tls)
+	if s.general.explicitAddress() == "" && lacksPath(ctx, &client, address, agentPath) {
+		return nil, fmt.Errorf("%s is no server of Kilonova (want -address)", originOf(address))
+	}
+	return api.New(api.Config{Address: address, HTTP: &client, Region: s.general.region})
 }
 
 // tlsConfig returns the TLS configuration of the flags and the environment.

@@ -49,12 +49,12 @@ func (b *bootstrapSecret) flags(set *flag.FlagSet) {
 	set.StringVar(&b.file, "secret-file", "", "`FILE` with a copy of the server's bootstrap-secret")
 }
 
-func (b *bootstrapSecret) open(s *session) (_ *api.Client, secret string, _ error) {
+func (b *bootstrapSecret) open(ctx context.Context, s *session) (_ *api.Client, secret string, _ error) {
 	file := b.file
 	if file == "" {
 		file = filepath.Join(useDataDir(&s.general, b.dataDir), agent.BootstrapSecretFile)
 	}
-	client, err := s.anonymous()
+	client, err := s.anonymous(ctx)
 	if err != nil {
 		return nil, "", err
 	}
@@ -85,7 +85,7 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 			return err
 		}
 	}
-	client, secret, err := c.secret.open(s)
+	client, secret, err := c.secret.open(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (c *identityResetPassword) run(ctx context.Context, s *session, _ []string)
 		return usagef("%s does not have the server's address (want -address)", dir)
 	}
 	c.request.Secret = strings.TrimSpace(string(secret))
-	client, err := s.anonymous()
+	client, err := s.anonymous(ctx)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (c *firstCloud) local() generalFlags {
 func (c *firstCloud) healthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	client, err := (&session{general: c.local()}).anonymous()
+	client, err := (&session{general: c.local()}).anonymous(ctx)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
 
 // bootstrap creates the administrator. It is no error if the cloud has one.
 func (c *firstCloud) bootstrap(ctx context.Context, password string) error {
-	client, err := (&session{general: c.local()}).anonymous()
+	client, err := (&session{general: c.local()}).anonymous(ctx)
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func regionJoin() *definition {
 				}
 			}
 			var client *api.Client
-			if client, request.Secret, err = secret.open(s); err != nil {
+			if client, request.Secret, err = secret.open(ctx, s); err != nil {
 				return err
 			}
 			region, err := client.JoinRegions(ctx, request)

@@ -50,11 +50,7 @@ func (c *connection) root() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	server, err := url.Parse(compute.Endpoint)
-	if err != nil {
-		return "", err
-	}
-	return server.Scheme + "://" + server.Host, nil
+	return originOf(compute.Endpoint), nil
 }
 
 func dashboardLink(ctx context.Context, s *session) (string, error) {
@@ -73,7 +69,7 @@ func dashboardLink(ctx context.Context, s *session) (string, error) {
 	var link struct{ Path string }
 	request := &gophercloud.RequestOpts{JSONResponse: &link, OkCodes: []int{http.StatusCreated}}
 	// Credentials get a longer session than the token, but go only to the server that has seen them.
-	if root == c.native.Address() && l.auth.TokenID == "" {
+	if root == originOf(l.auth.IdentityEndpoint) && l.auth.TokenID == "" {
 		scope, err := l.auth.ToTokenV3ScopeMap()
 		if err == nil {
 			request.JSONBody, err = l.auth.ToTokenV3CreateMap(scope)

@@ -59,16 +59,24 @@ func (g *gate) watch(electing func() bool) {
 	}
 }
 
-// admit lets handshakes and messages pass in turn, each in the order of their arrival.
+// admit lets handshakes and messages pass, each in the order of their arrival. While both wait, each kind gets half
+// of the allowance. With less, the heartbeats of connected hosts would time out, and these hosts would dial, too.
 func (g *gate) admit(processors int, waiting func() uint64) {
+	owed := 0 // messages that go before the next handshake, if they wait
 	for allowance := 0; ; {
-		select {
-		case <-g.handshakes:
-			allowance -= handshakeCost
-		case <-g.messages:
+		if owed > 0 && g.passWaitingMessage() {
+			owed--
 			allowance--
-		case <-g.ctx.Done():
-			return
+		} else {
+			select {
+			case <-g.handshakes:
+				owed = handshakeCost
+				allowance -= handshakeCost
+			case <-g.messages:
+				allowance--
+			case <-g.ctx.Done():
+				return
+			}
 		}
 		for allowance <= 0 && g.sleep(gateTick) {
 			if waiting() > 0 {
@@ -77,6 +85,15 @@ func (g *gate) admit(processors int, waiting func() uint64) {
 				allowance += idleAllowance * processors
 			}
 		}
+	}
+}
+
+func (g *gate) passWaitingMessage() bool {
+	select {
+	case <-g.messages:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -63,3 +63,22 @@ func TestHandshakesOfServersSkipTheGate(t *testing.T) {
 	_, err = admit(&tls.ClientHelloInfo{})
 	require.ErrorIs(t, err, errBusy)
 }
+
+func TestHandshakesLeaveHalfOfTheGateToMessages(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{ctx: t.Context(), handshakes: make(chan struct{}), messages: make(chan struct{})}
+		const hosts = 800
+		var handshakes, messages sync.WaitGroup
+		for range hosts {
+			handshakes.Go(func() { g.handshakes <- struct{}{} })
+			messages.Go(func() { g.messages <- struct{}{} })
+		}
+		synctest.Wait()
+		began := time.Now()
+		go g.admit(1, func() uint64 { return 1 })
+		messages.Wait()
+		require.InEpsilon(t, 2*hosts/busyAllowance*gateTick, time.Since(began), 0.15)
+		handshakes.Wait()
+	})
+}

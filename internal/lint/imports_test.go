@@ -32,6 +32,9 @@ var mayImport = map[string][]string{
 	"packaging": {},
 }
 
+// leaves may be imported from anywhere, and import nothing of ours. They are in plugins because drivers need them.
+var leaves = []string{"plugins/atomicfile", "plugins/redirect"}
+
 func TestImportsPointOneWay(t *testing.T) {
 	var findings, unknown []string
 	for _, s := range sources(t) {
@@ -45,13 +48,14 @@ func TestImportsPointOneWay(t *testing.T) {
 			continue
 		}
 		for _, imported := range ours(s) {
-			if !slices.Contains(allowed, firstFolder(imported)) {
+			may := slices.Contains(allowed, firstFolder(imported)) || slices.Contains(leaves, imported)
+			if !may || slices.Contains(leaves, s.dir()) {
 				findings = append(findings, s.path+" imports "+imported)
 			}
 		}
 	}
-	report(t, findings, "Imports point one way (design.md, section 2). Move shared code to the lower directory, or "+
-		"declare a small interface and let command/agent implement it:")
+	report(t, findings, "Imports point one way (CONTRIBUTING.md, Layout). Move shared code to the lower "+
+		"directory, or declare a small interface and let command/agent implement it:")
 	report(t, unknown, "Add these new directories to mayImport, with what they may import:")
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -18,7 +19,7 @@ import (
 const namedProjects = 10
 
 // checkHold returns an error, and stores a hold, if rows would take this region back without an operator's consent.
-func (f *Federation) checkHold(ctx context.Context, l Leader, st state.Reader, rows []state.Row) error {
+func (f *Federation) checkHold(ctx context.Context, l duty.Lead, st state.Reader, rows []state.Row) error {
 	source := federationAfter(st, rows)
 	if !regions.MustHold(st, source) {
 		return nil

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // stallTimeout is how long another server may take for one chunk or answer.
@@ -62,6 +62,7 @@ var errRequest = structs.Errorf(structs.KindInvalid, "invalid request for object
 func (s *Store) Register(r *rpc.Server) {
 	rpc.Handle(r, "Object.Store", rpc.ServerOnly, s.rpcStore)
 	rpc.Handle(r, "Object.Keeps", rpc.ServerOnly, s.rpcKeeps)
+	rpc.HandleStream(r, "Object.Lost", rpc.ServerOnly, s.rpcLost)
 	rpc.HandleStream(r, "Object.Read", rpc.ServerOnly, s.rpcRead)
 }
 
@@ -180,7 +181,7 @@ func (s *Store) fetch(ctx context.Context, p objects.Piece, replace bool, fill f
 		return diskError(err)
 	}
 	s.noteArrival(p.Blob)
-	return diskError(blob.SyncFolder(filepath.Dir(final)))
+	return diskError(atomicfile.Sync(filepath.Dir(final)))
 }
 
 func (s *Store) receive(ctx context.Context, req *storeRequest, w io.Writer) (err error) {

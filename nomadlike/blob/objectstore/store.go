@@ -26,11 +26,13 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // Cluster is the part of nomadlike.Core that a Store uses.
@@ -104,13 +106,15 @@ func (s *Store) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	every := func(interval time.Duration, what string, work func(context.Context) error) {
 		wg.Go(func() {
-			for failed := false; sleep(ctx, interval); {
+			sleep(ctx, interval)
+			duty.Loop{Subject: what, Retry: interval}.Run(ctx, func(r *duty.Round) error {
 				err := work(ctx)
-				if err != nil && !failed && ctx.Err() == nil && !structs.IsKind(err, structs.KindUnavailable) {
-					s.cfg.Logger.Warn(what+" failed, retrying", "error", err)
+				r.After(interval)
+				if structs.IsKind(err, structs.KindUnavailable) { // the server's health shows that
+					return nil
 				}
-				failed = err != nil
-			}
+				return err
+			})
 		})
 	}
 	every(s.cfg.Interval, "repair of objects", (&keeper{Store: s}).pass)
@@ -136,6 +140,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 type progress struct {
 	voters []nomadlike.Peer
 	status structs.ImageCopies
+	lost   []objects.BlobID // those of its share that no server has
 }
 
 // Status reports whether this server had its share of the blobs when it last looked.
@@ -177,7 +182,7 @@ func (s *Store) makeFolder(path string) error {
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := blob.SyncFolder(filepath.Dir(path)); err != nil {
+	if err := atomicfile.Sync(filepath.Dir(path)); err != nil {
 		return err
 	}
 	s.folders.Store(path, true)
@@ -200,6 +205,7 @@ func (s *Store) inFolder(path string, create func() error) (err error) {
 
 // move renames a file. That is not durable until its new folder is synced.
 func (s *Store) move(from, to string) error {
+	// plain rename: an upload syncs the folder, and a repair repeats other moves
 	return s.inFolder(to, func() error { return os.Rename(from, to) })
 }
 

@@ -1115,6 +1115,15 @@ export interface JoinToken {
   token?: string;
 }
 
+/** LostObject is an object of S3 whose data no server has. */
+export interface LostObject {
+  project_id: string;
+  bucket: string;
+  key: string;
+  /** in bytes */
+  size: number;
+}
+
 /** Operation is a requested change to an instance. */
 export interface Operation {
   id: string;

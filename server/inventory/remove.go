@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -24,6 +25,13 @@ const objectsAtOnce = 250
 func (p *purge) instance(ins *instances.Instance) error {
 	if ins.Task == instances.TaskDeleting {
 		return nil
+	}
+	// The state machine cannot tell that a project of an external Keystone is gone.
+	if protection := instances.NoDelete | instances.NoStop; ins.Lifecycle.Has(protection) {
+		unprotect := &instances.LifecycleRequest{ID: ins.ID, Clear: protection, Admin: true, Now: p.now}
+		if err := propose(p, commands.LifecycleSet, unprotect); err != nil {
+			return err
+		}
 	}
 	op := instances.Operation{ID: structs.OperationID(nomadlike.NewClusteredUUID()), Kind: instances.OpDelete,
 		InstanceID: ins.ID, ProjectID: p.caller.ProjectID, UserID: p.caller.UserID, RequestID: p.caller.RequestID}
@@ -59,7 +67,7 @@ func (p *purge) groupSnapshot(s *volumes.GroupSnapshot) error {
 		return nil
 	}
 	for part := range volumes.MemberSnapshots(p.rd, s.ID) {
-		if err := p.checkThawed(part.VolumeID); err != nil {
+		if err := cmp.Or(p.checkThawed(part.VolumeID), p.checkUnshared("volume-snapshot", string(part.ID))); err != nil {
 			return err
 		}
 	}

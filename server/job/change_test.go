@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -198,5 +199,17 @@ func TestGroupOfAStrangerTakesNoName(t *testing.T) {
 		require.ErrorContains(t, c.submit(alice, spec), `"db"`)
 		spec.Groups[0].Networks[0].SecurityGroups = []string{publicID}
 		c.run(spec)
+	})
+}
+
+func TestProtectionHoldsInAProjectOfAnExternalKeystone(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.settle(shopOf(1))
+		ins := c.instance(0).Copy()
+		ins.Lifecycle = instances.NoDelete
+		c.core.Write(func(tx *state.Txn) { instances.PutInstance(tx, ins) })
+		require.False(t, state.Has(c.core.Stale(), "projects", "p"))
+		require.Error(t, c.Compute.ForceDelete(c.ctx, alice, ins.ID))
+		require.Error(t, c.Compute.ForceDelete(c.ctx, root, ins.ID), "admin")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/inventory"
@@ -97,7 +98,7 @@ func (s *service) withOtherRegions(r *httpapi.Request, own []api.ResourceGroup,
 	var wg sync.WaitGroup
 	for i, name := range others {
 		client, _ := api.New(api.Config{Address: "http://" + name, // the transport ignores it
-			HTTP:  &http.Client{Transport: s.opts.Transport(name)},
+			HTTP:  &http.Client{Transport: s.opts.Transport(name), CheckRedirect: redirect.Check},
 			Token: func(context.Context, bool) (string, error) { return r.Caller.Token.Reveal(), nil }})
 		wg.Go(func() { answers[i], errs[i] = ask(client, ctx, r.Vars["id"], api.InventoryOptions{Local: true}) })
 	}

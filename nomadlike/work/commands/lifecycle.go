@@ -101,7 +101,9 @@ func protectionAgainst(tx *state.Txn, ins *instances.Instance,
 		return ins.Lifecycle
 	}
 	project := identities.GetProject(tx, ins.ProjectID)
-	if r.Admin && (project == nil || !project.Enabled) {
+	// Neither the projects nor the users of an external Keystone are in the state.
+	deleted := project == nil && identities.GetUser(tx, r.Operation.UserID) != nil
+	if r.Admin && (deleted || (project != nil && !project.Enabled)) {
 		return 0
 	}
 	return ins.Lifecycle

@@ -56,7 +56,10 @@ func servicesOf(r state.Reader, req *Request) string {
 			return need
 		}
 	}
-	return req.JobNeeds // a floating IP of a slot needs a router, too
+	if req.Slot == nil {
+		return ""
+	}
+	return req.Slot.Spec(r).NeedsOfHost() // a floating IP of a slot needs a router, too
 }
 
 // BlockingNetworks returns a failed check that keeps the host from one of the networks, or nil.

@@ -72,8 +72,8 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 // a timeout. That must not wait for a user who is gone. External services take no request without a token.
 func (s *Service) needsNoOwner(st *step) bool {
 	switch st.action {
-	case start: // of a guest that the job has stopped in vain
-		return st.withdraws
+	case start: // of a guest that the job has stopped
+		return st.slot.Task != jobs.NoTask
 	case stop, remove:
 		return st.slot.Run > 0 || st.slot.Task == jobs.TaskRetire
 	case release:

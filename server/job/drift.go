@@ -3,6 +3,7 @@ package job
 import (
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -67,6 +68,24 @@ func (d *difference) class() (worst jobs.Class) {
 		return jobs.Replace
 	}
 	return worst
+}
+
+// inPlace returns the class of the change that removes only what can be changed in place.
+func (d *difference) inPlace() jobs.Class {
+	if d.needs(jobs.InPlace) {
+		return jobs.InPlace
+	}
+	return jobs.NoChange
+}
+
+// sameGuest reports whether the instances of two groups differ at most in what is changed in place.
+func sameGuest(a, b *jobs.Group) bool {
+	t := b.Template
+	t.Metadata, t.Tags = a.Template.Metadata, a.Template.Tags
+	samePort := func(a, b jobs.Network) bool { return a.ID == b.ID && slices.Equal(a.Addresses, b.Addresses) }
+	sameVolume := func(a, b jobs.Volume) bool { return a.Name == b.Name }
+	return reflect.DeepEqual(a.Template, t) && reflect.DeepEqual(a.Placement, b.Placement) &&
+		slices.EqualFunc(a.Networks, b.Networks, samePort) && slices.EqualFunc(a.Volumes, b.Volumes, sameVolume)
 }
 
 // Drift returns the attributes in which users have changed the instance of a slot through other APIs.

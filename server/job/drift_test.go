@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -87,4 +88,41 @@ func TestVolumeThatWasGivenAwayIsMissing(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlotIsNotCorrectedTowardsItsOldVersion(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec, db, web := withDatabase(2)
+		web.After = []string{"db"}
+		db.Update = &api.UpdateSpec{Canary: 1}
+		c.settle(spec)
+		first := c.instance(0).ID
+		db.Flavor, db.Tags, web.Metadata = "m1.large", []string{"new"}, bad
+		c.settle(spec)
+		c.order(jobs.Promote)
+		web.Metadata = nil
+		c.settle(spec)
+		require.Equal(t, first, c.instance(0).ID)
+		c.run(spec)
+		c.pass(5 * time.Minute)
+		require.Equal(t, first, c.instance(0).ID)
+	})
+}
+
+func TestDriftAfterThePlanCostsNoDisk(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec, db, web := withDatabase(2)
+		web.Update.Canary = 1
+		db.After = []string{"web"}
+		c.settle(spec)
+		first := c.instance(0).ID
+		web.UserData = "new"
+		c.settle(spec)
+		require.NoError(t, c.Compute.Resize(c.ctx, alice, first, "4", ""))
+		c.pass(time.Minute)
+		require.NoError(t, c.Compute.ConfirmResize(c.ctx, alice, first))
+		c.pass(time.Minute)
+		c.order(jobs.Promote)
+		require.Equal(t, first, c.instance(0).ID)
+	})
 }

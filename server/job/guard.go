@@ -13,7 +13,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // maxRefused is how many slots of a group a turn tries in vain. The others get the last one's reason.
@@ -31,7 +33,6 @@ type guard struct {
 	counted bool               // the preflight has the changes that are under way
 	allowed map[mark]jobs.Task // by slot
 	refused map[mark][]error   // by group
-	failure error              // the first error that was no refusal
 }
 
 func (s *Service) newGuard(ctx context.Context, v *view, before, pauses map[mark]*pause) *guard {
@@ -84,33 +85,35 @@ func (g *guard) try(slot *jobs.Slot, version uint64, task jobs.Task) (jobs.Task,
 	if err != nil {
 		g.refused[group] = append(g.refused[group], err)
 	}
-	if err != nil && !refusal(err) {
-		g.failure = cmp.Or(g.failure, fmt.Errorf("slot %s: %w", slot.Name(), err))
-	}
 	return task, err
 }
 
-// countChanges takes the room that the job's earlier changes count on, once. Slots whose guests are gone come
-// first, and then the others in the order in which they began.
+// countChanges takes the room that earlier changes count on, once. The slots of all jobs whose guests are gone
+// come first, and then this job's others in the order in which they began.
 func (g *guard) countChanges() {
 	p, err := g.open()
 	if g.counted || err != nil {
 		return
 	}
 	g.counted = true
+	rd, key := g.view.rd, g.view.job.Key
+	owners := map[jobs.Key]policy.Caller{key: p.caller}
 	var begun []*jobs.Slot
 	// A change that fails here takes no room, and its slot gets the reason from its own step.
-	for slot := range jobs.Slots(g.view.rd, g.view.job.Key) {
-		if slot.Version == 0 || !isUnderway(slot.State) || slot.Task == jobs.TaskRetire {
-			continue
-		}
-		switch ins := instances.GetInstance(g.view.rd, slot.InstanceID); {
-		case ins == nil || ins.Deleted() || ins.Task == instances.TaskDeleting:
-			_, _ = p.try(g.ctx, slot, slot.Version, jobs.TaskReplace, false)
+	for slot := range jobs.Changing(rd, "") {
+		switch ins := instances.GetInstance(rd, slot.InstanceID); {
+		case awaitsSuccessor(rd, slot):
+			if _, known := owners[slot.Key]; !known {
+				owners[slot.Key], _ = p.actAs(g.ctx, jobs.Get(rd, slot.Key))
+			}
+			other := &preflight{p.Service, owners[slot.Key], p.sim}
+			_, _ = other.try(g.ctx, slot, slot.Version, jobs.TaskReplace, false)
+			p.sim = other.sim
 		case ins.HostID == "":
 			_ = p.sim.Complete(g.ctx, ins.ID)
+		case slot.Key != key:
 		case slot.Task == jobs.TaskReplace,
-			slot.Task == jobs.TaskUpdate && ins.Flavor.ID != slot.Spec(g.view.rd).Template.FlavorID:
+			slot.Task == jobs.TaskUpdate && ins.Flavor.ID != slot.Spec(rd).Template.FlavorID:
 			begun = append(begun, slot)
 		}
 	}
@@ -120,6 +123,12 @@ func (g *guard) countChanges() {
 	for _, slot := range begun {
 		_, _ = g.check(slot, slot.Version, slot.Task)
 	}
+}
+
+// awaitsSuccessor reports whether one of the jobs.Changing slots is between two instances.
+func awaitsSuccessor(rd state.Reader, slot *jobs.Slot) bool {
+	ins := instances.GetInstance(rd, slot.InstanceID)
+	return ins == nil || ins.Deleted() || ins.Task == instances.TaskDeleting
 }
 
 // keepGuest adds to the reason of a slot why it is not changed.

@@ -263,3 +263,41 @@ func TestChecksNeedAHostThatRunsThem(t *testing.T) {
 		c.requireDeployed(2, 2)
 	})
 }
+
+func TestWithdrawnSlotLeavesAFencedHost(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(1, "1", "0")
+		c.settle(spec)
+		spec.Groups[0].Image = "next"
+		require.NoError(t, c.submit(alice, spec))
+		time.Sleep(lingerFor + time.Second) // in a bubble
+		c.stop()
+		c.pass(time.Second)
+		host := c.instance(0).HostID
+		c.loseHost(host)
+		c.lead()
+		c.pass(time.Minute)
+		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Fail))
+		c.pass(time.Minute)
+		c.fence(host)
+		c.pass(time.Hour)
+		c.requireStates(available)
+	})
+}
+
+func TestTwoJobsDoNotCountOnTheSameRoom(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		a, b := checked(1, "1", "0"), checked(1, "1", "0")
+		b.Name = "other"
+		require.NoError(t, c.submit(alice, b))
+		c.settle(a)
+		c.pass(time.Minute)
+		c.setQuota(map[string]int64{"cores": 3})
+		for _, s := range []*api.JobSpec{a, b} {
+			s.Groups[0].Flavor, s.Groups[0].Image = "m1.large", "next"
+			require.NoError(t, c.submit(alice, s))
+		}
+		c.pass(3 * time.Minute)
+		require.Equal(t, 2, c.live())
+	})
+}

@@ -127,3 +127,16 @@ func TestPlanAgreesWithTheRun(t *testing.T) {
 		require.Equal(t, []string{"none", "none"}, []string{changes[0].Class, changes[1].Class})
 	})
 }
+
+func TestPlanNamesAFloatingIPThatGoesWithItsPort(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.addPublic()
+		spec := shopOf(1)
+		n := &spec.Groups[0].Networks[0]
+		n.FloatingIP = "public"
+		c.settle(spec)
+		n.Addresses = []string{"10.0.0.50"}
+		require.Equal(t, []string{"shop-web-0: a floating IP is released with its port"},
+			c.plan(alice, spec).Groups[0].Losses)
+	})
+}

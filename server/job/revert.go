@@ -24,13 +24,10 @@ func (v *view) sparesDisks(slot *jobs.Slot) bool { return v.reverting() && !v.ha
 // revertClass returns the class of the change by which a revert removes a difference, as far as it may.
 func (v *view) revertClass(slot *jobs.Slot, d *difference) jobs.Class {
 	onlyShrinks := !d.needs(jobs.Rebuild) && !d.needs(jobs.Replace) // a disk that has grown stays, like a volume
-	switch {
-	case d.class() <= jobs.Resize, !onlyShrinks && v.hasFailedDisks(slot), oldfault.On(oldfault.RevertErases):
+	if d.class() <= jobs.Resize || (!onlyShrinks && v.hasFailedDisks(slot)) || oldfault.On(oldfault.RevertErases) {
 		return d.class()
-	case d.needs(jobs.InPlace):
-		return jobs.InPlace
 	}
-	return jobs.NoChange
+	return d.inPlace()
 }
 
 // hasFailedDisks reports whether the reverted deployment, or one that it has cancelled, has built or rebuilt the

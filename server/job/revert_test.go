@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -247,4 +248,64 @@ func TestChangeInPlaceGoesSlotBySlot(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRevertOfAFloatingIPDetachesNothing(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.addPublic()
+		spec := checked(2, "1", "0")
+		g := &spec.Groups[0]
+		g.Update.Canary = 1
+		c.settle(spec)
+		g.Networks[0].FloatingIP = "public"
+		c.settle(spec)
+		c.attachVolume(0)
+		c.order(jobs.Fail)
+		c.pass(time.Minute)
+		require.NotContains(t, c.history(0), instances.OpDetachVolume)
+	})
+}
+
+func TestCanaryIsNotReplacedAfterAFailedResize(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(2, "1", "0")
+		spec.Groups[0].Update.Canary = 1
+		c.settle(spec)
+		first := c.instance(1).ID
+		spec.Groups[0].Flavor = "m1.large"
+		c.fail = func(op *instances.Operation) string {
+			if op.Kind == instances.OpResize && op.Status == instances.OpRunning {
+				return "no"
+			}
+			return ""
+		}
+		c.settle(spec)
+		require.Equal(t, first, c.instance(1).ID)
+	})
+}
+
+func TestRevertKeepsTheCountOfAStoppedJob(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.settle(checked(4, "1", "0"))
+		c.stopAndWait(api.StopOptions{})
+		spec := checked(1, "1", "0")
+		spec.Groups[0].Metadata = bad
+		c.settle(spec)
+		c.settle(checked(4, "1", "0"))
+		require.Equal(t, 4, len(c.slots()))
+	})
+}
+
+func TestSurplusSlotsKeepTheBudget(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(4, "1", "0")
+		g := &spec.Groups[0]
+		g.Update.Canary = 1
+		c.settle(spec)
+		g.Count, g.UserData = new(1), "new"
+		c.settle(spec)
+		require.NoError(t, c.Restart(c.ctx, alice, "shop", api.RestartRequest{}))
+		c.pass(3 * time.Second)
+		c.requireStates(available, available, available, jobs.SlotChanging)
+	})
 }

@@ -211,8 +211,11 @@ func (o *rollout) updateFor(slot *jobs.Slot) *jobs.Change {
 		return nil
 	}
 	class := d.class()
-	if o.deployment.Reverts {
+	switch {
+	case o.deployment.Reverts:
 		class = o.revertClass(slot, d)
+	case class >= jobs.Rebuild && slot.Wish != jobs.WishCorrection && sameGuest(slot.Spec(o.rd), o.group):
+		class = d.inPlace() // it has drifted since the submission, so no plan has named the loss of its disks
 	}
 	if class > o.group.Update.Allow {
 		o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), class, o.group.Update.Allow)
@@ -268,6 +271,8 @@ func (o *rollout) errand(slot *jobs.Slot) *jobs.Change {
 		c.Task, c.Wish = jobs.TaskReplace, slot.Wish
 	case slot.Wish == jobs.WishReboot:
 		c.Task, c.Wish = jobs.TaskReboot, slot.Wish
+	case slot.Version != o.version.Number: // its update is the correction
+		return nil
 	case d.class() <= o.group.Update.Allow:
 		return o.changeFor(slot, slot.Version, d.class())
 	}

@@ -16,7 +16,8 @@ func Status(rd state.Reader, j *jobs.Job) string {
 		case jobs.SlotStopped, jobs.SlotComplete, jobs.SlotFailed:
 		case jobs.SlotAvailable:
 			works, troubled = true, troubled || s.Reason != ""
-			due = due || s.Wish != jobs.NoWish || s.Task != jobs.NoTask
+			awaitsUpdate := s.Wish == jobs.WishCorrection && s.Version != j.Version
+			due = due || (s.Wish != jobs.NoWish && !awaitsUpdate) || s.Task != jobs.NoTask
 		case jobs.SlotPending:
 			changing, waits = changing || s.Reason == "" && s.Run == 0, true
 		case jobs.SlotStarting, jobs.SlotChanging:

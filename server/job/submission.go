@@ -141,7 +141,6 @@ func (sub *submission) request() *jobs.PutRequest {
 	r := &jobs.PutRequest{Job: sub.job, Submit: !sub.version.Batch || sub.version.CopyOf == 0} // a revert starts no run
 	if sub.isNew() {
 		r.Version = sub.version
-		return r
 	}
 	for _, g := range sub.groups {
 		r.Drifted = append(r.Drifted, g.drifted...)

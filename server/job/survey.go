@@ -68,7 +68,7 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 		if drifted {
 			s.drifted = append(s.drifted, slot.Ref())
 		}
-		s.noteLosses(slot, d, drifted)
+		s.noteLosses(rd, slot, d, drifted)
 	}
 	s.extra = min(disruptions, g.Budget.MaxSurge.Of(count.Target()))
 	for i := range s.extra {
@@ -81,12 +81,21 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 const maxLosses = 100
 
 // noteLosses notes what a change takes from a slot beyond what its attributes in the file say.
-func (s *survey) noteLosses(slot *jobs.Slot, d *difference, drifted bool) {
+func (s *survey) noteLosses(rd state.Reader, slot *jobs.Slot, d *difference, drifted bool) {
 	for _, id := range d.extraVolumes {
 		s.lose(slot, "volume %s is detached", id)
 	}
 	for _, id := range d.extraPorts {
 		s.lose(slot, "port %s is detached", id)
+	}
+	for _, was := range slot.Spec(rd).Networks {
+		keeps := slices.ContainsFunc(s.Networks, func(n jobs.Network) bool {
+			address := addressOf(&n, slot.Index)
+			return n.ID == was.ID && (address == "" || address == addressOf(&was, slot.Index))
+		})
+		if was.FloatingFrom != "" && d.has("network") && !keeps {
+			s.lose(slot, "a floating IP is released with its port")
+		}
 	}
 	if d.class() >= jobs.Rebuild && (drifted || d.shrink) {
 		s.lose(slot, "local disks are lost (%s for %s)", d.class(), strings.Join(d.names, ", "))

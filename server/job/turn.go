@@ -65,10 +65,10 @@ func (k *keeper) turn(ctx context.Context, key jobs.Key) error {
 		k.wake(key, v.wake)
 	}
 	if len(steps) == 0 && d.advance == nil && d.launch == nil {
-		return v.guard.failure
+		return m.failure()
 	}
 	k.act(ctx, rd, j, steps)
-	errs := []error{v.guard.failure, k.record(ctx, key, m, steps)}
+	errs := []error{k.record(ctx, key, m, steps), m.failure()}
 	if d.advance != nil {
 		_, err := jobs.Advance.Propose(ctx, k.lead, d.advance)
 		errs = append(errs, err)
@@ -87,28 +87,34 @@ func (k *keeper) turn(ctx context.Context, key jobs.Key) error {
 
 func (st *step) mark() mark { return markOf("", st.slot, uint64(st.action)) }
 
-// awaitsSuccessor reports whether the slot of a service is between two instances.
-func (st *step) awaitsSuccessor() bool {
-	s := st.slot
-	if s.State == jobs.SlotPending {
-		return s.Run == 0 && s.Version > 0 && st.action == create
+// failure returns the error of a pause that has followed no refusal, or nil.
+func (m memory) failure() error {
+	var all []error
+	for at, p := range m.pauses {
+		if !refusal(p.err) && !structs.IsChanged(p.err) && !errors.Is(p.err, errAwaited) {
+			all = append(all, fmt.Errorf("slot %d of group %s: %w", at.index, at.group, p.err))
+		}
 	}
-	return s.Run == 0 && s.State == jobs.SlotChanging && s.Task == jobs.TaskReplace
+	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) }) // the same in each turn
+	return cmp.Or(all...)
 }
 
 // due returns the steps to take in this turn. One whose action pauses only records the refusal.
 func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 	placing, logs := slices.ContainsFunc(all, func(st *step) bool { return st.placing }), 0
-	spreading, replacing := map[mark]bool{}, slices.ContainsFunc(all, (*step).awaitsSuccessor)
+	spreading, replacing := map[mark]bool{}, false
+	for slot := range jobs.Changing(v.rd, v.job.ProjectID) {
+		replacing = replacing || awaitsSuccessor(v.rd, slot)
+	}
 	for _, st := range all {
 		if p := old.pauses[st.mark()]; p != nil {
 			if m.pauses[st.mark()] = p; p.until.After(v.now) {
 				v.wakeIn(p.until.Sub(v.now))
 				st.status, st.action = st.refused(p.err), noAction
-				st.withdraws = false
 			}
 		}
 		if st.action == create && replacing && st.slot.State == jobs.SlotBlocked {
+			v.wakeIn(retryPause)
 			continue // it must not take the room that a deleted guest has left for its successor
 		}
 		if st.action == create && st.slot.Index < evenSlots && st.group(v.rd).Placement.Spreads != nil {
@@ -131,7 +137,7 @@ func (m memory) due(v *view, old memory, all []*step) (due []*step) {
 	return due
 }
 
-// record commits the outcomes of steps. It returns the first error that was no refusal.
+// record commits the outcomes of steps.
 func (k *keeper) record(ctx context.Context, key jobs.Key, m memory, steps []*step) (failure error) {
 	var updates []jobs.SlotUpdate
 	for _, st := range steps {
@@ -145,9 +151,6 @@ func (k *keeper) record(ctx context.Context, key jobs.Key, m memory, steps []*st
 			continue
 		default:
 			m.pauses[st.mark()], u.Status = m.pauses[st.mark()].longer(st.err, time.Now()), st.refused(st.err)
-			if failure == nil && !refusal(st.err) && !errors.Is(st.err, errAwaited) {
-				failure = fmt.Errorf("slot %s: %w", st.slot.Name(), st.err)
-			}
 		}
 		k.logStep(st, u.Status)
 		if u.Vacate || u.Withdraw || u.Status != st.slot.Status {

@@ -62,6 +62,9 @@ func (s situation) awaited() bool {
 
 // replaceInstead follows a resize or rebuild that has failed.
 func (s situation) replaceInstead() (next step, goesOn bool) {
+	if s.deployment.Gates(s.spec) && s.failed(instances.OpResize) {
+		return s.block("its resize has failed, and a canary is not replaced for that"), s.awaited()
+	}
 	if !s.mayReplace(s.Slot, s.Version) {
 		return s.block("its instance cannot be resized or rebuilt, and `allow` forbids a new one"), s.awaited()
 	}
@@ -93,7 +96,7 @@ func (s situation) giveUp(err error) step {
 	case s.busy():
 		return s.become(jobs.SlotChanging, "")
 	case s.Repairs > 0 && s.Task == jobs.TaskReplace:
-		return s.resume(s.begin(jobs.NoTask))
+		return s.begin(jobs.TaskAdjust) // which starts a guest that the repair has stopped
 	}
 	next := s.block("")
 	next.keepGuest(err)
@@ -103,18 +106,13 @@ func (s situation) giveUp(err error) step {
 // withdraw takes the slot back into service as it was before its task.
 func (s situation) withdraw() step {
 	next := s.become(jobs.SlotChanging, "")
-	if s.busy() {
-		return next
-	}
-	next.withdraws = true
-	return s.resume(next)
+	next.withdraws = !s.busy()
+	return next
 }
 
-// block records that the slot's task cannot go on. Its guest runs meanwhile.
-func (s situation) block(reason string) step { return s.resume(s.become(jobs.SlotBlocked, reason)) }
-
-// resume adds to a step the start of a guest that the slot's task has stopped.
-func (s situation) resume(next step) step {
+// block records that the slot's task cannot go on. A guest that the task has stopped is started meanwhile.
+func (s situation) block(reason string) step {
+	next := s.become(jobs.SlotBlocked, reason)
 	if s.ins.VM == instances.VMStopped && s.stoppedByUser() {
 		next.action = start
 	}
@@ -152,7 +150,7 @@ func (s situation) finish(next *step) {
 		d.release = nil
 		d.drop("floating_ip", len(d.allocate) == 0)
 	}
-	if s.reverting() {
+	if s.reverting() || !s.MayDetach(s.rd) {
 		d.extraPorts, d.extraVolumes = nil, nil
 		d.drop("attachments", len(d.attach) == 0)
 	}

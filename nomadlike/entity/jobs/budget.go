@@ -77,6 +77,7 @@ func (c *Change) apply(tx *state.Txn, s *Slot) {
 	default:
 		s.Prior = nil
 	}
+	s.Corrects = s.Wish == WishCorrection && keepsGuests(tx)
 	s.Version, s.Task, s.Trial = c.Slot.Version, max(s.Task, c.Task), s.Trial || c.Trial
 	if !slices.Equal(before.Checks, s.Spec(tx).Checks) { // it keeps its state until the first verdict
 		s.Health = Health{Boot: s.Health.Boot + 1}
@@ -96,17 +97,21 @@ func (c *Change) apply(tx *state.Txn, s *Slot) {
 	}
 }
 
-// withdraw undoes the Change of a slot that has a Prior. The leader then finds the state of its guest.
+// withdraw undoes the Change of a slot that has a Prior. TaskAdjust starts a guest that was stopped for it.
 func (s *Slot) withdraw(r state.Reader) {
 	checks, prior := s.Spec(r).Checks, s.Prior
-	s.Prior = nil
+	s.Prior, s.Corrects = nil, false
 	s.Version, s.Since = prior.Version, prior.Since
 	s.Wish = max(s.Wish, prior.Wish)
-	s.Status = Status{State: SlotStarting, Task: prior.Task, Trial: prior.Trial, Covered: s.Covered}
+	s.Status = Status{State: SlotStarting, Task: max(prior.Task, TaskAdjust), Trial: prior.Trial, Covered: s.Covered}
 	if !slices.Equal(checks, s.Spec(r).Checks) {
 		s.Health = Health{Boot: s.Health.Boot + 1}
 	}
 }
+
+// MayDetach reports whether the slot's task may detach the ports and volumes that users have added. It may if the
+// submission has found them, so that its plan has named them.
+func (s *Slot) MayDetach(r state.Reader) bool { return s.Corrects || !keepsGuests(r) }
 
 // wishIsRefused reports whether the slot waits for a replacement that is not possible. A smaller wish then
 // takes its place, instead of waiting with it.
@@ -151,8 +156,12 @@ func (b Budgets) Take(s *Slot) bool {
 		count := b.job.Count(s.Group)
 		spare = -NewestWith(b.r, s.Key, s.Group).Group(s.Group).Budget.Floor(count.Target())
 		for other := range GroupSlots(b.r, s.Key, 0, s.Group) {
-			if other.Serves(b.r) && !count.IsSurplus(other.Index) {
+			// A surplus slot is not missed if it is broken, but it takes its turn like the others.
+			switch surplus := count.IsSurplus(other.Index); {
+			case !surplus && other.Serves(b.r):
 				spare++
+			case surplus && (other.State == SlotChanging || other.State == SlotStarting):
+				spare--
 			}
 		}
 	}

@@ -52,8 +52,8 @@ func CountsAfter(r state.Reader, j *Job, v *Version) (counts []Count) {
 	if v.Batch {
 		return nil
 	}
-	stored, stable := Get(r, j.Key), StableVersion(r, j.Key)
-	revertible := keepsGuests(r) && stable != nil && stored.Goal == Running
+	stable := StableVersion(r, j.Key)
+	revertible := keepsGuests(r) && stable != nil
 	reverts := revertible && v.CopyOf == stable.Number && stable.Number != j.Version
 	for _, g := range v.Groups {
 		counts = append(counts, j.Count(g.Name))
@@ -99,11 +99,12 @@ func countsOnSuccess(r state.Reader, j *Job, d *Deployment) []Count {
 	return counts
 }
 
-// countsOf returns the counts of the groups that a version has, without extra and surplus slots.
+// countsOf returns the counts of the groups that a version has, without extra slots.
 func countsOf(v *Version, all []Count) (counts []Count) {
 	for _, c := range all {
 		if v.Group(c.Group) != nil {
-			counts = append(counts, Count{Group: c.Group, Slots: c.Target()})
+			c.Extra = 0
+			counts = append(counts, c)
 		}
 	}
 	return counts

@@ -88,6 +88,8 @@ type Slot struct {
 	Sites []Site `codec:"sites,omitempty"` // of the hosts on which its instance has claims; constant
 	// Prior is set while a resize, rebuild or replacement that Advance has begun can be withdrawn.
 	Prior *Prior `codec:"prior,omitempty"`
+	// Corrects says that its task fulfils a WishCorrection.
+	Corrects bool `codec:"corr,omitempty"`
 	// Found is what its guest was made from, if its host knows that better than a restored instance.
 	Found *instances.GuestContent `codec:"found,omitempty"`
 }
@@ -172,7 +174,22 @@ var slotTable = state.NewTable("job_slots", (*Slot).id,
 			keys.Add(string(v.InstanceID))
 		}
 	}),
-	state.NewIndex("site", addSiteKeys))
+	state.NewIndex("site", addSiteKeys),
+	state.NewIndex("changing", func(v *Slot, keys *state.Keys) {
+		unplaced := v.State == SlotPending || (v.State == SlotStarting && len(v.Sites) == 0)
+		if v.Run == 0 && v.Version > 0 && (unplaced || (v.State == SlotChanging && v.Task != TaskRetire)) {
+			keys.Add(string(v.ProjectID))
+		}
+	}))
+
+// Changing iterates over the slots of services that may need room on a host: they are being changed, or wait for
+// their next instance or its host. project "" is all.
+func Changing(r state.Reader, project structs.ProjectID) iter.Seq[*Slot] {
+	if project == "" {
+		return slotTable.Scan(r, "changing")
+	}
+	return slotTable.Scan(r, "changing", string(project))
+}
 
 // GetSlot returns the slot that a reference names, or nil.
 func GetSlot(r state.Reader, k Key, ref instances.SlotRef) *Slot {
@@ -217,6 +234,7 @@ func putSlot(tx *state.Txn, s *Slot) {
 	if s.Task != TaskUpdate && s.Task != TaskReplace {
 		s.Prior = nil
 	}
+	s.Corrects = s.Corrects && s.Task != NoTask && s.InstanceID != ""
 	slotTable.Put(tx, s)
 	if g := s.Spec(tx); g != nil && s.Run == 0 {
 		setMembers(tx, s, g)

@@ -41,7 +41,7 @@ func (o *origins) write(w instances.Work) (err error) {
 	origin := &instances.GuestOrigin{Name: ins.Name, ProjectID: ins.ProjectID, UserID: ins.UserID,
 		FlavorID: ins.Flavor.ID, Flavor: ins.Flavor.Name, Slot: w.Slot}
 	for _, i := range w.Interfaces {
-		origin.Ports = append(origin.Ports, instances.GuestPort{ID: i.PortID, MAC: i.MAC})
+		origin.Ports = append(origin.Ports, instances.GuestPort{ID: i.PortID, MAC: i.MAC, FixedIPs: i.FixedIPs})
 	}
 	for _, v := range w.Volumes {
 		origin.Volumes = append(origin.Volumes, v.VolumeID)

@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -269,7 +270,9 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 		var err error
 		st, err = h.runner.Recover(ctx, runner.SpecOf(w), w)
 		// ErrConflict: the guest has left this host at a generation that a restored state lacks.
-		if errors.Is(err, driver.ErrNotFound) || errors.Is(err, driver.ErrConflict) && h.lacksGuest(ctx, ins.ID) {
+		// The root volume is lost if the guest was deleted after the backup.
+		gone := errors.Is(err, driver.ErrConflict) || (err != nil && slices.ContainsFunc(w.Volumes, isLostRoot))
+		if errors.Is(err, driver.ErrNotFound) || (gone && h.lacksGuest(ctx, ins.ID)) {
 			h.observe(instances.InstanceSync{InstanceID: ins.ID, Generation: ins.Generation, Missing: true,
 				Reason: "the hypervisor has neither the guest nor its disks"})
 			return nil
@@ -293,6 +296,8 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 	}
 	return nil
 }
+
+func isLostRoot(d volumes.GuestDisk) bool { return d.NoData && d.BootIndex == 0 }
 
 func (h *Host) lacksGuest(ctx context.Context, id structs.InstanceID) bool {
 	_, err := h.driver.Inspect(ctx, string(id))

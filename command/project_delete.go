@@ -112,6 +112,9 @@ func (c *projectDeletion) purgeProject(ctx context.Context, q *request, project 
 	if err := c.checkRegions(q, owned); err != nil {
 		return err
 	}
+	if err := q.checkNoHold(ctx); err != nil {
+		return err
+	}
 	exists := project.text("name") != ""
 	if exists {
 		_, err := projectResource.send(ctx, q.in, http.MethodPatch, projectResource.at(id), object{"enabled": false})
@@ -124,6 +127,20 @@ func (c *projectDeletion) purgeProject(ctx context.Context, q *request, project 
 		return err
 	}
 	return projectResource.remove(ctx, q.in, project)
+}
+
+// checkNoHold refuses a purge that a held region would not follow, and whose project its promotion would enable.
+func (q *request) checkNoHold(ctx context.Context) error {
+	if !q.hasRegions() {
+		return nil
+	}
+	all, err := q.connection.native.Regions(ctx)
+	for _, r := range all {
+		if r.Status == "held" {
+			return fmt.Errorf("region %s is held (want `kilonova region promote` or `follow` there first)", r.Name)
+		}
+	}
+	return err
 }
 
 // purge repeats the request until nothing is left outside the skipped regions.
@@ -164,7 +181,7 @@ func (q *request) purge(ctx context.Context, project string, skipped []api.Regio
 }
 
 func awaitsHost(g api.ResourceGroup) bool {
-	return isOneOf(g.Kind, "instance|volume|volume-snapshot") &&
+	return isOneOf(g.Kind, "instance|orphan|volume|volume-snapshot") &&
 		slices.ContainsFunc(g.Resources, func(r api.Resource) bool { return r.Reason == "" })
 }
 

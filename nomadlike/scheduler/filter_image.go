@@ -127,8 +127,14 @@ func (n *imageNeeds) runsOn(hypervisor string) bool {
 // from the hypervisor of a host, or "". It is for a rebuild, which stays on its host.
 func HypervisorRefuses(s *settings.ClusterSettings, h *instances.Host, props map[string]string) string {
 	n := parseImageNeeds(props)
-	if len(s.Filters) > 0 && !slices.Contains(s.Filters, imagePropertiesFilter{}.name()) || h == nil ||
-		n.runsOn(canonicalHypervisor(h.HypervisorType)) {
+	if len(s.Filters) > 0 && !slices.Contains(s.Filters, imagePropertiesFilter{}.name()) || h == nil {
+		return ""
+	}
+	hasArch := slices.ContainsFunc(h.Architectures, func(a string) bool { return canonicalArch(a) == n.arch })
+	if n.arch != "" && len(h.Architectures) > 0 && !hasArch {
+		return "the image wants the architecture " + n.arch + ", which the instance's host lacks"
+	}
+	if n.runsOn(canonicalHypervisor(h.HypervisorType)) {
 		return ""
 	}
 	return "the image wants hypervisor " + n.hypervisor + ", and the instance's host has another"

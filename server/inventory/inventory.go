@@ -111,6 +111,9 @@ func describe(entity any) api.Resource {
 		r.Name = v.Address.String()
 	case *images.ImageMember, *ec2s.Import:
 		r.ID = field(v, "ImageID")
+	case *instances.Orphan:
+		r = describe(v.Guest.Origin)
+		r.ID = string(v.Guest.InstanceID)
 	case *object:
 		r.ID = v.bucket.Name + "/" + v.Key
 	}

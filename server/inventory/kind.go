@@ -52,6 +52,7 @@ var kinds = []kind{
 	newKind("launch-template", api.FateDeleted, ec2s.Templates, nil),
 	newKind("import", api.FateStays, inTable[ec2s.Import]("ec2_imports"), (*purge).diskImport),
 	newKind("instance", api.FateStays, instances.Instances, (*purge).instance),
+	newKind("orphan", api.FateStays, unknownGuests, (*purge).orphan),
 	newKind("instance-pointer", api.FateStays, regions.Pointers, (*purge).pointer),
 	newKind("server-group", api.FateStays, instances.ServerGroups, (*purge).serverGroup),
 	newKind("allocation", api.FateStays, inTable[providers.Consumer]("consumers"), (*purge).allocation),
@@ -97,6 +98,14 @@ func inTable[T any](table string) source[T] {
 	return func(rd state.Reader, p structs.ProjectID) iter.Seq[*T] {
 		return state.Where(state.From[T](rd, table, ""), func(v *T) bool { return field(v, "ProjectID") == string(p) })
 	}
+}
+
+// unknownGuests returns the orphans without an instance whose hosts have recorded the project.
+func unknownGuests(rd state.Reader, p structs.ProjectID) iter.Seq[*instances.Orphan] {
+	return state.Where(instances.Orphans(rd), func(o *instances.Orphan) bool {
+		ins := instances.GetInstance(rd, o.Guest.InstanceID)
+		return o.Guest.Origin != nil && o.Guest.Origin.ProjectID == p && (ins == nil || ins.Deleted())
+	})
 }
 
 // ownImages leaves out the records of the images in an external Glance.

@@ -39,6 +39,13 @@ func (p *purge) instance(ins *instances.Instance) error {
 		&instances.OperationCreateRequest{Operation: op, Admin: true, Now: p.now})
 }
 
+func (p *purge) orphan(o *instances.Orphan) error {
+	if o.Remove {
+		return nil
+	}
+	return propose(p, commands.OrphanRemove, &instances.OrphanRequest{HostID: o.HostID, InstanceID: o.Guest.InstanceID})
+}
+
 func (p *purge) pointer(v *regions.Pointer) error {
 	if v.Order != "" { // the instance may yet be created
 		return fmt.Errorf("region %s has not answered the request for it", v.Region)

@@ -54,14 +54,19 @@ func found[T any](s *search, kind string, entity *T) {
 	}
 	u := use{kind, describe(entity)}
 	owner := structs.ProjectID(u.by.ProjectID)
-	if s.seen[u] || owner == s.except || (s.project != "" && owner != s.project) {
+	if s.seen[u] || (s.project != "" && owner != s.project) {
 		return
 	}
 	if s.seen == nil {
 		s.seen = map[use]bool{}
 	}
 	s.seen[u] = true
-	s.add(kind, "", u.by)
+	switch {
+	case owner != s.except:
+		s.add(kind, "", u.by)
+	case kind == "image" && owner != "": // if another project uses it, that also needs its snapshots and kernel
+		s.image(u.by.ID)
+	}
 }
 
 func foundAll[T any](s *search, kind string, all iter.Seq[*T]) {

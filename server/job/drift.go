@@ -112,16 +112,16 @@ func compare(rd state.Reader, j *jobs.Job, slot *jobs.Slot, ins *instances.Insta
 		}
 		d.shrink = to != nil && compute.ShrinksDisk(from, to)
 	}
-	has, wants := slot.Content(rd, ins), instances.NewGuestContent(t.ImageID, want.UserData, t.KeyName, t.PublicKey)
+	has, wants := slot.Content(rd, ins), t.Content(want.UserData)
 	if ins.Flavor.RootOnVolume && was.RootGiB == 0 { // an image that only lists volumes leaves no trace
 		has.ImageID = was.ImageID
 	}
 	d.note("image", has.ImageID != wants.ImageID)
 	d.note("user_data", has.UserData != wants.UserData)
 	d.note("key", has.Key != wants.Key)
-	d.note("hints", !maps.Equal(was.Hints, t.Hints))
-	d.note("config_drive", was.ConfigDrive != t.ConfigDrive)
-	d.note("root_volume", was.RootGiB != t.RootGiB)
+	d.note("hints", has.Hints != wants.Hints)
+	d.note("config_drive", has.ConfigDrive != t.ConfigDrive)
+	d.note("root_volume", has.RootGiB != t.RootGiB || (t.RootGiB > 0 && !ins.Flavor.RootOnVolume))
 	if j.ExternalPorts {
 		d.compareExternalPorts(rd, j, slot, g)
 	} else {

@@ -35,8 +35,16 @@ func TestVolumeAndPortDoNotGoWithTheirInstance(t *testing.T) {
 			volumes.UpdateDisk(tx, volumes.DiskOf(tx, slot.InstanceID, id), 1,
 				func(d *volumes.Disk) { d.DeleteOnTermination = true })
 		})
+		added := c.attachVolume(0)
+		require.NoError(t, c.Compute.UpdateAttachment(c.ctx, alice, slot.InstanceID, added,
+			compute.AttachmentChange{VolumeID: added, DeleteOnTermination: new(true)}))
 		c.stopAndWait(api.StopOptions{})
-		require.Equal(t, volumes.Available, volumes.GetVolume(c.core.Stale(), id).Status)
+		require.Len(t, c.volumes(), 2)
+
+		_, err = c.Compute.Create(c.ctx, alice, compute.CreateSpec{Name: "other", FlavorID: "1", ImageID: diskID,
+			Devices: []compute.BlockDevice{
+				{SourceType: "volume", UUID: string(id), BootIndex: -1, DeleteOnTermination: true}}})
+		require.ErrorContains(t, err, "slot shop-web-0 of job shop")
 	})
 }
 

@@ -147,7 +147,7 @@ func (st *step) keepGuest(err error) {
 func reasonOf(err error) string {
 	switch {
 	case refusal(err):
-		return clip.Middle(err.Error(), maxReason)
+		return clip.Middle(strings.TrimSuffix(err.Error(), "."), maxReason)
 	case structs.IsKind(err, structs.KindInternal):
 		return "an internal error; the leader's log has it"
 	}

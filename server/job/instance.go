@@ -56,8 +56,7 @@ func instanceOf(g *jobs.Group, slot *jobs.Slot) compute.CreateSpec {
 
 // contentOf returns what a group makes the guest of a slot from.
 func contentOf(g *jobs.Group, slot *jobs.Slot) instances.GuestContent {
-	t := &g.Template
-	return instances.NewGuestContent(t.ImageID, instanceOf(g, slot).UserData, t.KeyName, t.PublicKey)
+	return g.Template.Content(instanceOf(g, slot).UserData)
 }
 
 // addressOf returns the address that the file gives to a slot, or "" for any.

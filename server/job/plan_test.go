@@ -3,6 +3,7 @@ package job
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -128,15 +130,48 @@ func TestPlanAgreesWithTheRun(t *testing.T) {
 	})
 }
 
-func TestPlanNamesAFloatingIPThatGoesWithItsPort(t *testing.T) {
+func TestFloatingIPFollowsANewPort(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.addPublic()
-		spec := shopOf(1)
+		spec := checked(1, "1", "0")
 		n := &spec.Groups[0].Networks[0]
 		n.FloatingIP = "public"
 		c.settle(spec)
+		addresses := c.floatingIPs()
 		n.Addresses = []string{"10.0.0.50"}
+		require.Empty(t, c.plan(alice, spec).Groups[0].Losses)
+		c.settle(spec)
+		require.Equal(t, addresses, c.floatingIPs())
+
+		own, first := networks.Resource{ProjectID: "p", Name: "island"}, c.instance(0).ID
+		propose(c, networks.NetworkCreate, &networks.NetworkCreateRequest{Networks: []networks.Network{
+			{Resource: own, ID: nextID, Type: networks.TypeVXLAN, MTU: 1450}}})
+		at := netip.MustParseAddr
+		propose(c, networks.SubnetCreate, &networks.SubnetCreateRequest{Subnets: []networks.Subnet{
+			{Resource: own, ID: "island", NetworkID: nextID, CIDR: netip.MustParsePrefix("10.8.0.0/24"),
+				Pools: []networks.AddressRange{{First: at("10.8.0.2"), Last: at("10.8.0.9")}}}}})
+		n.Name, n.Addresses = "island", nil
+		require.Contains(t, c.plan(alice, spec).Groups[0].Reason, "not reachable")
+		c.run(spec)
+		c.pass(time.Minute)
+		c.requireUntouched(0, first)
+		n.FloatingIP = ""
 		require.Equal(t, []string{"shop-web-0: a floating IP is released with its port"},
 			c.plan(alice, spec).Groups[0].Losses)
+	})
+}
+
+func TestRebuildNeedsTheArchitectureOfItsHost(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(1)
+		c.settle(spec)
+		c.core.Write(func(tx *state.Txn) {
+			img, h := *images.GetImage(tx, nextID), instances.GetHost(tx, c.instance(0).HostID).Copy()
+			img.Properties, h.Architectures = map[string]string{"hw_architecture": "aarch64"}, []string{"x86_64"}
+			images.PutImage(tx, &img)
+			instances.PutHost(tx, h)
+		})
+		spec.Groups[0].Image = "next"
+		require.False(t, c.plan(alice, spec).Fits)
 	})
 }

@@ -3,9 +3,12 @@ package job
 import (
 	"context"
 	"slices"
+	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
@@ -90,8 +93,30 @@ func (p *preflight) replace(ctx context.Context, slot *jobs.Slot, version uint64
 	if err := p.checkReferences(ctx, p.caller, rd, successor.group(rd), slot); err != nil {
 		return err
 	}
-	_, err = p.fit(ctx, p.caller, p.sim, []*step{successor})
-	return err
+	if _, err := p.fit(ctx, p.caller, p.sim, []*step{successor}); err != nil {
+		return err
+	}
+	return p.allocateFloatingIPs(ctx, p.present(slot), slot.Ports)
+}
+
+// allocateFloatingIPs gives the new ports of a slot their floating IPs. A port that it has kept is no worse off
+// than before, so that a repair does not wait for an address.
+func (p *preflight) allocateFloatingIPs(ctx context.Context, slot *jobs.Slot, kept []structs.PortID) error {
+	rd, d := p.sim.State(), &difference{}
+	d.compareFloatingIPs(rd, jobs.Get(rd, slot.Key), slot, slot.Spec(rd))
+	for _, port := range slot.Ports {
+		if d.allocate[port] == "" || slices.Contains(kept, port) {
+			continue
+		}
+		f := networks.FloatingIP{Resource: networks.Resource{ProjectID: slot.ProjectID},
+			ID: structs.FloatingIPID(nomadlike.NewUUID()), NetworkID: d.allocate[port], PortID: port}
+		request := &networks.FloatingIPCreateRequest{FloatingIPs: []networks.FloatingIPSpec{{FloatingIP: f}}}
+		if _, err := networks.FloatingIPCreate.Propose(ctx, p.sim, request); err != nil {
+			// The id of a simulated port differs in each trial, and a reason must not.
+			return conflict("%s", strings.ReplaceAll(err.Error(), string(port), slot.Name()))
+		}
+	}
+	return nil
 }
 
 // resizeOrRebuild changes the instance of a slot as situation.update would.

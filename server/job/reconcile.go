@@ -63,6 +63,9 @@ func (s situation) next() step {
 		return s.become(jobs.SlotChanging, "")
 	case s.ins.Locked:
 		next := s.become(jobs.SlotHeld, "its instance is locked")
+		if s.Task == jobs.TaskRetire {
+			next.status.Reason += ", and is deleted after `kilonova instance unlock " + string(s.InstanceID) + "`"
+		}
 		if s.ins.Power == instances.PowerRunning {
 			next.status.Guest = jobs.GuestRunning
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -24,9 +25,11 @@ func (c *cloud) loseDeployment(spec *api.JobSpec) (structs.HostID, instances.Gue
 	require.NoError(c.t, c.core.Stale().Persist(&backup))
 	c.settle(spec)
 	ins, slot := c.instance(0), c.slots()[0]
+	port := networks.GetPort(c.core.Stale(), slot.Ports[0])
 	guest := instances.Guest{InstanceID: ins.ID, Generation: ins.Generation, Power: instances.PowerRunning,
 		Origin: &instances.GuestOrigin{Name: ins.Name, ProjectID: "p", Slot: jobs.ForHost(c.core.Stale(), ins),
-			Ports: []instances.GuestPort{{ID: slot.Ports[0]}}, Volumes: []structs.VolumeID{slot.Volume("data")}}}
+			Ports:   []instances.GuestPort{{ID: port.ID, MAC: port.MAC, FixedIPs: port.FixedIPs}},
+			Volumes: []structs.VolumeID{slot.Volume("data")}}}
 	c.stop()
 	require.NoError(c.t, restore.Stage(c.ctx, c.core, "r", backup.Bytes()))
 	propose(c, restore.Commit, &restore.Request{ID: "r"})
@@ -50,6 +53,46 @@ func (c *cloud) listGuest(host structs.HostID, g instances.Guest) {
 	c.pass(time.Minute)
 }
 
+func (c *cloud) adopt(host structs.HostID, g instances.Guest, flavor structs.FlavorID) error {
+	_, err := commands.OrphanAdopt.Propose(c.ctx, c.core, &instances.OrphanAdoptRequest{Name: g.Origin.Name,
+		ProjectID: "p", FlavorID: flavor, Now: c.Compute.Time(),
+		OrphanRequest: instances.OrphanRequest{HostID: host, InstanceID: g.InstanceID}})
+	c.pass(time.Minute)
+	return err
+}
+
+func TestRestoredDeploymentLeavesAnAdoptedGuest(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(1)
+		c.settle(spec)
+		spec.Groups[0].ConfigDrive = true
+		c.run(spec)
+		spec.Groups[0].UserData = "still newer"
+		host, guest := c.loseDeployment(spec)
+		c.report(c.instance(0), instances.InstanceSync{Missing: true})
+		c.listGuest(host, guest)
+		require.NoError(t, c.adopt(host, guest, "1"))
+		require.Equal(t, []string{"user_data"}, c.drift(0))
+		c.settle(spec)
+		c.requireDeployed(3, 1)
+		c.requireUntouched(0, guest.InstanceID)
+	})
+}
+
+func TestGuestOfANewerJobGetsItsSlotAndPort(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(1, "1", "0")
+		host, guest := c.loseDeployment(spec)
+		c.listGuest(host, guest)
+		require.ErrorContains(t, c.adopt(host, guest, "1"), "Run or scale the job first")
+		c.run(spec)
+		c.requireStates(jobs.SlotBlocked)
+		require.NoError(t, c.adopt(host, guest, "1"))
+		c.requireDeployed(1, 1)
+		require.Equal(t, guest.Origin.Ports[0].FixedIPs, networks.GetPort(c.core.Stale(), c.ports()[0]).FixedIPs)
+	})
+}
+
 func TestNewerGuestReturnsToItsSlot(t *testing.T) {
 	for _, deletes := range []bool{false, true} {
 		t.Run(fmt.Sprint(deletes), func(t *testing.T) {
@@ -71,10 +114,8 @@ func TestNewerGuestReturnsToItsSlot(t *testing.T) {
 				c.listGuest(host, guest)
 				require.Contains(t, c.slots()[0].Reason, string(guest.InstanceID))
 
-				propose(c, commands.OrphanAdopt, &instances.OrphanAdoptRequest{Name: "shop-web-0", ProjectID: "p",
-					FlavorID: "4", Now: c.Compute.Time(),
-					OrphanRequest: instances.OrphanRequest{HostID: host, InstanceID: guest.InstanceID}})
-				c.pass(time.Minute)
+				require.NoError(t, c.adopt(host, guest, "4"))
+				require.Equal(t, volumes.InUse, c.volumes()[0].Status)
 				c.requireStates(available)
 				require.Equal(t, []string{"flavor", "user_data"}, c.drift(0), "it has its port and volume")
 				c.settle(spec)

@@ -24,7 +24,9 @@ func (v *view) sparesDisks(slot *jobs.Slot) bool { return v.reverting() && !v.ha
 // revertClass returns the class of the change by which a revert removes a difference, as far as it may.
 func (v *view) revertClass(slot *jobs.Slot, d *difference) jobs.Class {
 	onlyShrinks := !d.needs(jobs.Rebuild) && !d.needs(jobs.Replace) // a disk that has grown stays, like a volume
-	if d.class() <= jobs.Resize || (!onlyShrinks && v.hasFailedDisks(slot)) || oldfault.On(oldfault.RevertErases) {
+	detaches := d.class() == jobs.Replace && len(d.extraVolumes)+len(d.extraPorts) > 0
+	erases := !onlyShrinks && !detaches && v.hasFailedDisks(slot)
+	if d.class() <= jobs.Resize || erases || oldfault.On(oldfault.RevertErases) {
 		return d.class()
 	}
 	return d.inPlace()
@@ -45,7 +47,7 @@ func (v *view) hasFailedDisks(slot *jobs.Slot) bool {
 	if slot.Prior != nil {
 		has = slot.Prior.Version
 	}
-	if has < first || v.version.Group(slot.Group) == nil {
+	if has < first || slot.Found != nil || v.version.Group(slot.Group) == nil {
 		return false
 	}
 	began := jobs.GetVersion(v.rd, slot.Key, first).CreateIndex

@@ -214,7 +214,8 @@ func (o *rollout) updateFor(slot *jobs.Slot) *jobs.Change {
 	switch {
 	case o.deployment.Reverts:
 		class = o.revertClass(slot, d)
-	case class >= jobs.Rebuild && slot.Wish != jobs.WishCorrection && sameGuest(slot.Spec(o.rd), o.group):
+	case class < jobs.Rebuild || slot.Wish == jobs.WishCorrection:
+	case slot.Found != nil || sameGuest(slot.Spec(o.rd), o.group):
 		class = d.inPlace() // it has drifted since the submission, so no plan has named the loss of its disks
 	}
 	if class > o.group.Update.Allow {

@@ -64,7 +64,7 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 		if class >= jobs.Resize {
 			disruptions++
 		}
-		drifted := len(Drift(rd, j, slot)) > 0 || broken[i]
+		drifted := len(Drift(rd, j, slot)) > 0 || broken[i] || (slot.Found != nil && class >= jobs.Rebuild)
 		if drifted {
 			s.drifted = append(s.drifted, slot.Ref())
 		}
@@ -88,12 +88,13 @@ func (s *survey) noteLosses(rd state.Reader, slot *jobs.Slot, d *difference, dri
 	for _, id := range d.extraPorts {
 		s.lose(slot, "port %s is detached", id)
 	}
-	for _, was := range slot.Spec(rd).Networks {
+	for i, was := range slot.Spec(rd).Networks {
 		keeps := slices.ContainsFunc(s.Networks, func(n jobs.Network) bool {
 			address := addressOf(&n, slot.Index)
 			return n.ID == was.ID && (address == "" || address == addressOf(&was, slot.Index))
 		})
-		if was.FloatingFrom != "" && d.has("network") && !keeps {
+		moves := i < len(s.Networks) && networks.Reaches(rd, s.Networks[i].ID, was.FloatingFrom, slot.ProjectID)
+		if was.FloatingFrom != "" && d.has("network") && !keeps && !moves {
 			s.lose(slot, "a floating IP is released with its port")
 		}
 	}

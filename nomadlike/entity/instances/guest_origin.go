@@ -1,10 +1,9 @@
 package instances
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"iter"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -23,8 +22,9 @@ type GuestOrigin struct {
 
 // GuestPort is a port in a GuestOrigin.
 type GuestPort struct {
-	ID  structs.PortID `codec:"id"`
-	MAC string         `codec:"m"`
+	ID       structs.PortID     `codec:"id"`
+	MAC      string             `codec:"m"`
+	FixedIPs []networks.FixedIP `codec:"ips,omitempty" since:"16,drop"`
 }
 
 // SlotName returns the name of the guest's slot. For a host that keeps no slots, that is the name of the guest.
@@ -52,18 +52,12 @@ func (s *GuestSlot) Contradicts(restored *GuestSlot) bool {
 
 // GuestContent identifies what a build or rebuild has made a guest from.
 type GuestContent struct {
-	ImageID  structs.ImageID `codec:"i"`
-	UserData string          `codec:"u"` // a hash, as Key
-	Key      string          `codec:"k"`
-}
-
-// NewGuestContent returns the content of a guest.
-func NewGuestContent(image structs.ImageID, userData []byte, keyName, publicKey string) GuestContent {
-	hash := func(data []byte) string {
-		sum := sha256.Sum256(data)
-		return hex.EncodeToString(sum[:16])
-	}
-	return GuestContent{ImageID: image, UserData: hash(userData), Key: hash([]byte(keyName + "\n" + publicKey))}
+	ImageID     structs.ImageID `codec:"i"`
+	UserData    string          `codec:"u"` // a hash, as Key and Hints
+	Key         string          `codec:"k"`
+	Hints       string          `codec:"h"`
+	ConfigDrive bool            `codec:"cd,omitempty"`
+	RootGiB     int64           `codec:"root,omitempty"`
 }
 
 // Arrival is a guest for whose live migration a host has been prepared.

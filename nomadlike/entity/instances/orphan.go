@@ -2,6 +2,7 @@ package instances
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -90,6 +91,10 @@ func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	if !settings.Reached(r, fsm.FormatOwners) && g.Origin != nil {
 		g.Origin = new(*g.Origin)
 		g.Origin.Volumes, g.Origin.Slot = nil, nil // nor these
+		g.Origin.Ports = slices.Clone(g.Origin.Ports)
+		for i := range g.Origin.Ports {
+			g.Origin.Ports[i].FixedIPs = nil
+		}
 	}
 	if settings.Reached(r, fsm.FormatOwners) && g.Origin == nil && old != nil {
 		g.Origin = old.Guest.Origin // the first report of a restarted client has none

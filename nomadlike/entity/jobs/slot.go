@@ -175,6 +175,11 @@ var slotTable = state.NewTable("job_slots", (*Slot).id,
 		}
 	}),
 	state.NewIndex("site", addSiteKeys),
+	state.NewIndex("volume", func(v *Slot, keys *state.Keys) {
+		for _, own := range v.Volumes {
+			keys.Add(string(own.ID))
+		}
+	}),
 	state.NewIndex("changing", func(v *Slot, keys *state.Keys) {
 		unplaced := v.State == SlotPending || (v.State == SlotStarting && len(v.Sites) == 0)
 		if v.Run == 0 && v.Version > 0 && (unplaced || (v.State == SlotChanging && v.Task != TaskRetire)) {

@@ -74,6 +74,25 @@ func deletePorts(tx *state.Txn, s *Slot, now structs.Time) {
 	s.Ports = nil
 }
 
+// takePorts replaces the ports of a slot. Its floating IPs move from a port that goes to the one in its place.
+func (s *Slot) takePorts(tx *state.Txn, ports []*networks.Port, now structs.Time) {
+	for i, id := range s.Ports[:min(len(s.Ports), len(ports))] {
+		if old := networks.GetPort(tx, id); old == nil || old.DeviceID != "" || !keepsGuests(tx) {
+			continue
+		}
+		for _, f := range slices.Collect(networks.PortFloatingIPs(tx, id)) {
+			if f.Description == s.Mark() {
+				networks.MoveFloatingIP(tx, f, ports[i].ID, now)
+			}
+		}
+	}
+	deletePorts(tx, s, now)
+	for _, p := range ports {
+		networks.OutliveDevice(tx, p)
+		s.Ports = append(s.Ports, p.ID)
+	}
+}
+
 // Fill gives a slot a new instance with its ports and volumes. It is part of the commands that create
 // instances, which must fail after an error.
 func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports []*networks.Port) error {
@@ -93,11 +112,7 @@ func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports [
 	if len(old.Ports)+len(old.Volumes) > 0 && s.Run == 0 { // they may be those of another version
 		s.Task = TaskAdjust
 	}
-	deletePorts(tx, &s, ins.CreatedAt)
-	for _, p := range ports {
-		networks.OutliveDevice(tx, p)
-		s.Ports = append(s.Ports, p.ID)
-	}
+	s.takePorts(tx, ports, ins.CreatedAt)
 	for a := range volumes.InstanceDisks(tx, ins.ID) {
 		if a.Disk.Tag != "" && s.Volume(a.Disk.Tag) == "" {
 			s.Volumes = append(slices.Clip(s.Volumes),

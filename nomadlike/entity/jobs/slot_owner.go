@@ -1,8 +1,10 @@
 package jobs
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -20,11 +22,14 @@ func (s *Slot) OwnVolume(r state.Reader, id structs.VolumeID) *volumes.Volume {
 	return v
 }
 
-// MayGoWithInstance returns KindConflict if the slot of an instance owns the port or volume with an id.
+// MayGoWithInstance returns KindConflict if a slot owns the volume with an id, or the instance's slot that port.
 func MayGoWithInstance(r state.Reader, ins structs.InstanceID, id string) error {
-	s := SlotOf(r, ins)
+	s := cmp.Or(slotTable.First(r, "volume", id), SlotOf(r, ins))
 	if s == nil || !slices.Contains(s.deviceIDs(), id) || !keepsGuests(r) {
 		return nil
+	}
+	if owner := instances.GetInstance(r, ins); owner == nil || owner.ProjectID != s.ProjectID {
+		return nil // the volume was transferred
 	}
 	return structs.Errorf(structs.KindConflict, "%s cannot be deleted with its instance: it belongs to %s, "+
 		"which keeps it for its next instance.", id, s.Mark())
@@ -42,7 +47,8 @@ func (s *Slot) deviceIDs() (ids []string) {
 }
 
 // SpareDevices is part of the deletion of an instance. It keeps the ports and volumes of its slot, which may be
-// marked to go with the instance since before fsm.FormatOwners.
+// marked to go with the instance since before fsm.FormatOwners. A deletion by the job also keeps the volumes
+// that users have attached.
 func SpareDevices(tx *state.Txn, ins structs.InstanceID, now structs.Time) {
 	s := SlotOf(tx, ins)
 	if s == nil || !keepsGuests(tx) {
@@ -53,8 +59,9 @@ func SpareDevices(tx *state.Txn, ins structs.InstanceID, now structs.Time) {
 			networks.OutliveDevice(tx, p)
 		}
 	}
-	for _, v := range s.Volumes {
-		if a := volumes.DiskOf(tx, ins, v.ID); a != nil && a.Disk.DeleteOnTermination {
+	for _, a := range slices.Collect(volumes.InstanceDisks(tx, ins)) {
+		stays := slices.Contains(s.deviceIDs(), string(a.VolumeID)) || (s.Task >= TaskReplace && !a.Disk.Made)
+		if stays && a.Disk.DeleteOnTermination {
 			volumes.UpdateDisk(tx, a, now, func(d *volumes.Disk) { d.DeleteOnTermination = false })
 		}
 	}

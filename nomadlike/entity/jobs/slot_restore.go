@@ -2,9 +2,13 @@ package jobs
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -18,13 +22,30 @@ func (s *Slot) Content(r state.Reader, ins *instances.Instance) instances.GuestC
 	if s.Found != nil {
 		return *s.Found
 	}
-	image := ins.ImageID
+	version := s.Version
+	if s.Prior != nil {
+		version = s.Prior.Version
+	}
+	t := GetVersion(r, s.Key, version).Group(s.Group).Template // the instance does not show all of it
+	t.KeyName, t.PublicKey = ins.KeyName, cmp.Or(ins.PublicKeys...)
+	t.ImageID = ins.ImageID
 	if ins.Flavor.RootOnVolume {
 		if a := volumes.RootDisk(r, ins.ID); a != nil {
-			image = structs.ImageID(a.Volume(r).ImageMetadata["image_id"])
+			t.ImageID = structs.ImageID(a.Volume(r).ImageMetadata["image_id"])
 		}
 	}
-	return instances.NewGuestContent(image, ins.UserData, ins.KeyName, cmp.Or(ins.PublicKeys...))
+	return t.Content(ins.UserData)
+}
+
+// Content returns what the template makes a guest from. userData has its placeholders filled in.
+func (t *Template) Content(userData []byte) instances.GuestContent {
+	hash := func(data []byte) string {
+		sum := sha256.Sum256(data)
+		return hex.EncodeToString(sum[:16])
+	}
+	return instances.GuestContent{ImageID: t.ImageID, UserData: hash(userData), ConfigDrive: t.ConfigDrive,
+		RootGiB: t.RootGiB, Key: hash([]byte(t.KeyName + "\n" + t.PublicKey)),
+		Hints: hash(fmt.Appendf(nil, "%q", t.Hints))} // fmt sorts maps
 }
 
 // ForHost returns what the host of an instance keeps of its slot, or nil if it has none.
@@ -119,6 +140,11 @@ func Adopt(tx *state.Txn, s *Slot, id structs.InstanceID) error {
 	return nil
 }
 
+// SetPorts gives the slot of an adopted instance the ports that this has.
+func SetPorts(tx *state.Txn, id structs.InstanceID, ports []*networks.Port, now structs.Time) {
+	SlotOf(tx, id).change(tx, func(s *Slot) { s.takePorts(tx, ports, now) })
+}
+
 // Unrecorded reports whether a guest was made from something else than its slot says, in a history that a
 // restore has lost.
 func Unrecorded(r state.Reader, g instances.Guest) bool {
@@ -140,6 +166,11 @@ func Unrecorded(r state.Reader, g instances.Guest) bool {
 // SetFound records what the guest of an instance was made from. With nil, the instance says that.
 func SetFound(tx *state.Txn, id structs.InstanceID, content *instances.GuestContent) {
 	if s := SlotOf(tx, id); s != nil && s.Found != content {
-		s.change(tx, func(s *Slot) { s.Found = content })
+		s.change(tx, func(s *Slot) {
+			s.Found = content
+			if content != nil && s.Task <= TaskUpdate { // task and wish were meant for the guest of the backup
+				s.Task, s.Wish = min(s.Task, TaskAdjust), NoWish
+			}
+		})
 	}
 }

@@ -330,6 +330,26 @@ var FloatingIPDelete = fsm.RegisterOnce(144, "floating-ip-delete",
 		return fsm.None{}, nil
 	})
 
+// MoveFloatingIP lets a floating IP lead to another port. It does nothing if that is not possible.
+func MoveFloatingIP(tx *state.Txn, old *FloatingIP, to structs.PortID, now structs.Time) {
+	f := *old
+	f.PortID, f.FixedIP = to, netip.Addr{}
+	if associate(tx, &f) == nil {
+		f.changed(now)
+		floatingIPTable.Put(tx, &f)
+	}
+}
+
+// Reaches reports whether a router connects a network to an external one, for the floating IPs of a project.
+func Reaches(r state.Reader, id, external structs.NetworkID, project structs.ProjectID) bool {
+	for s := range NetworkSubnets(r, id) {
+		if routerBetween(r, s.ID, external, project) != "" {
+			return true
+		}
+	}
+	return false
+}
+
 // DeleteFloatingIP removes a floating IP and releases its address.
 func DeleteFloatingIP(tx *state.Txn, f *FloatingIP) {
 	if p := GetPort(tx, floatingPortID(f.ID)); p != nil {

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/google/uuid"
@@ -21,6 +22,11 @@ import (
 // or nil. It deletes the restored instance of the slot if its host has neither guest nor disks of it.
 func returnToSlot(tx *state.Txn, ins *instances.Instance, o *instances.Orphan, now structs.Time) (*jobs.Slot, error) {
 	slot := jobs.SlotOfOrphan(tx, o)
+	was := cmp.Or(o.Guest.Origin, &instances.GuestOrigin{}).Slot
+	if slot == nil && was != nil && ins.Deleted() && ins.Name == was.Name {
+		return nil, structs.Errorf(structs.KindConflict, "The orphan belongs to slot %s of job %s, which does not "+
+			"exist. Run or scale the job first, or adopt the orphan with another name.", was.Name, was.Job)
+	}
 	if slot == nil || !ins.Deleted() || slot.InstanceID == ins.ID {
 		return nil, nil
 	}
@@ -38,6 +44,9 @@ func returnToSlot(tx *state.Txn, ins *instances.Instance, o *instances.Orphan, n
 	t := &slot.Spec(tx).Template
 	ins.Hostname, ins.Tags = slot.Name(), t.Tags
 	ins.ConfigDrive = t.ConfigDrive
+	if was != nil {
+		ins.ConfigDrive = was.Content.ConfigDrive
+	}
 	ins.KeyName = t.KeyName
 	if t.PublicKey != "" {
 		ins.PublicKeys = []string{t.PublicKey}
@@ -51,17 +60,26 @@ func lacksGuest(r state.Reader, ins *instances.Instance) bool {
 		!instances.Unreported(r, ins.HostID)
 }
 
-// connectSlot gives an adopted instance those ports and volumes of its slot that its guest has.
+// connectSlot gives an adopted instance those ports and volumes of its slot that its guest has. It creates
+// the ports that are newer than the backup.
 func connectSlot(tx *state.Txn, slot *jobs.Slot, ins *instances.Instance, origin *instances.GuestOrigin,
 	now structs.Time) error {
 	var ports []networks.DevicePort
-	for _, p := range origin.Ports {
-		if slices.Contains(slot.Ports, p.ID) && networks.GetPort(tx, p.ID) != nil {
+	nets := slot.Spec(tx).Networks
+	for i, p := range origin.Ports {
+		switch exists := networks.GetPort(tx, p.ID) != nil; {
+		case exists && slices.Contains(slot.Ports, p.ID):
 			ports = append(ports, networks.DevicePort{PortID: p.ID})
+		case !exists && i < len(nets) && isFreeOn(tx, p, nets[i].ID):
+			ports = append(ports, networks.DevicePort{New: lostPort(tx, p, slot.ProjectID, &nets[i])})
 		}
 	}
-	if _, err := networks.ConnectDevice(tx, deviceOf(ins), ports, now); err != nil {
+	connected, err := networks.ConnectDevice(tx, deviceOf(ins), ports, now)
+	if err != nil {
 		return err
+	}
+	if len(connected) == len(nets) {
+		jobs.SetPorts(tx, ins.ID, connected, now)
 	}
 	var disks []volumes.DiskSpec
 	for _, v := range slot.Spec(tx).Volumes {
@@ -76,8 +94,28 @@ func connectSlot(tx *state.Txn, slot *jobs.Slot, ins *instances.Instance, origin
 	if err := addDisks(tx, ins, disks, "", now); err != nil {
 		return err
 	}
-	jobs.Booting(tx, ins.ID) // tells the ports about their group and checks
+	for _, a := range slices.Collect(volumes.InstanceDisks(tx, ins.ID)) {
+		volumes.CompleteDisk(tx, a, now) // the guest has it already
+	}
 	return nil
+}
+
+// isFreeOn reports whether the addresses of a guest's port are on a network, and free.
+func isFreeOn(r state.Reader, p instances.GuestPort, network structs.NetworkID) bool {
+	return len(p.FixedIPs) > 0 && !slices.ContainsFunc(p.FixedIPs, func(ip networks.FixedIP) bool {
+		s := networks.GetSubnet(r, ip.SubnetID)
+		return s == nil || s.NetworkID != network || networks.AddressOwner(r, s.ID, ip.Address) != nil
+	})
+}
+
+// lostPort describes the port of a guest, with the security groups of its job.
+func lostPort(r state.Reader, p instances.GuestPort, project structs.ProjectID, n *jobs.Network) *networks.PortSpec {
+	port := networks.Port{Resource: networks.Resource{ProjectID: project}, ID: p.ID, NetworkID: n.ID, MAC: p.MAC,
+		FixedIPs: slices.Clone(p.FixedIPs), NoSecurity: networks.GetNetwork(r, n.ID).NoSecurity}
+	for _, id := range n.SecurityGroups {
+		port.Groups = append(port.Groups, structs.SecurityGroupID(id))
+	}
+	return &networks.PortSpec{Port: port, DefaultGroup: port.Groups == nil && !port.NoSecurity}
 }
 
 // recordContent takes in what a guest of a job was made from, if a restore has lost that.

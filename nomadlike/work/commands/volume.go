@@ -186,6 +186,10 @@ func checkDiskChange(tx *state.Txn, r *instances.VolumeRequest,
 func addDisks(tx *state.Txn, ins *instances.Instance, specs []volumes.DiskSpec, requestID string,
 	now structs.Time) error {
 	for i := range specs {
+		err := jobs.MayGoWithInstance(tx, ins.ID, string(specs[i].VolumeID))
+		if err != nil && specs[i].Disk.DeleteOnTermination {
+			return err
+		}
 		if _, err := volumes.AddDisk(tx, ins.ForVolumes(), &specs[i], requestID, now); err != nil {
 			return err
 		}

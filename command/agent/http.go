@@ -158,7 +158,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.server.Collector(), a.member.Collector())
-	registry.MustRegister(a.audit.Collector(), a.holdMetric(), a.server.Duties())
+	registry.MustRegister(a.audit.Collector(), a.server.Duties())
 	registry.MustRegister(a.connectionMetrics()...)
 	if a.notifications != nil {
 		registry.MustRegister(a.notifications.Collector())

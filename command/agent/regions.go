@@ -4,10 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -56,15 +53,4 @@ func (a *agent) logResources(before state.Reader, project structs.ProjectID) {
 		a.logger.Named("regions").Warn("resources of a deleted project", "project", project, "kind", g.Kind,
 			"fate", g.Fate, "count", g.Count, "ids", ids)
 	}
-}
-
-func (a *agent) holdMetric() prometheus.Collector {
-	opts := prometheus.GaugeOpts{Name: "kilonova_region_held",
-		Help: "1 while this region does not follow the authoritative one, whose state went back."}
-	return prometheus.NewGaugeFunc(opts, func() float64 {
-		if regions.GetHold(a.server.Stale()) != nil {
-			return 1
-		}
-		return 0
-	})
 }

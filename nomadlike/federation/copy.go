@@ -57,14 +57,16 @@ func (f *Federation) follow(ctx context.Context, l duty.Lead) error {
 			return err
 		}
 		defer s.Close()
-		if err := s.Send(&fromCopy{Sums: sumsOf(l.Stale())}); err != nil {
+		compared := l.Stale()
+		wasCopy := regions.Followed(compared) != ""
+		if err := s.Send(&fromCopy{Sums: sumsOf(compared)}); err != nil {
 			return err
 		}
 		if !f.cfg.Keystone {
 			guarded(func() error { return sendRevocations(ctx, l, s) })
 		}
 		for {
-			if err := f.takeChange(ctx, l, s, source); err != nil {
+			if err := f.takeChange(ctx, l, s, source, wasCopy); err != nil {
 				return err
 			}
 			duty.Report(ctx, copySubject, nil) // the round lasts as long as the stream
@@ -112,8 +114,8 @@ func sendRevocations(ctx context.Context, l duty.Lead, s rpc.Stream) error {
 	}
 }
 
-// takeChange receives one change and commits it.
-func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, source string) error {
+// takeChange receives one change and commits it. wasCopy says that this region followed another when s began.
+func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, source string, wasCopy bool) error {
 	var received [][]state.Row
 	var m fromOriginal
 	for !m.Last {
@@ -124,6 +126,9 @@ func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, 
 		received = append(received, m.Rows)
 	}
 	st, at := l.Stale(), now()
+	if wasCopy && regions.Followed(st) == "" { // only a new comparison finds what it has written since its promotion
+		return errRestart
+	}
 	rows, err := changesOf(st, slices.Concat(received...), m.Buckets)
 	if err != nil {
 		return err

@@ -53,6 +53,8 @@ type Federation struct {
 	mu       sync.Mutex
 	answered map[string]string  // by region, the server that has answered last
 	claims   map[string]*status // by region, the answers of the last survey
+
+	offered atomic.Bool // this process has committed a regions.Offer
 }
 
 // askPause is the least time between two requests of CatchUp to the authoritative region.

@@ -21,11 +21,13 @@ const namedProjects = 10
 // checkHold returns an error, and stores a hold, if rows would take this region back without an operator's consent.
 func (f *Federation) checkHold(ctx context.Context, l duty.Lead, st state.Reader, rows []state.Row) error {
 	source := federationAfter(st, rows)
-	if !regions.MustHold(st, source) {
+	lost := deletedBy(st, rows)
+	if !regions.MustHold(st, source, len(lost) > 0) {
 		return nil
 	}
 	old := cmp.Or(regions.GetHold(st), &regions.Hold{})
-	hold := &regions.Hold{Meta: old.Meta, RestoreID: source.LastRestore(), Reason: holdReason(st, rows)}
+	hold := &regions.Hold{Meta: old.Meta, RestoreID: source.LastRestore(), Epoch: max(old.Epoch, source.Version.Epoch),
+		Reason: holdReason(source, lost)}
 	refusal := fmt.Errorf("%s (want `kilonova region promote` or `kilonova region follow` in this region)", hold.Reason)
 	if *hold == *old {
 		return refusal
@@ -52,10 +54,10 @@ func federationAfter(st state.Reader, rows []state.Row) *regions.Federation {
 	return after
 }
 
-func holdReason(st state.Reader, rows []state.Row) string {
-	reason := fmt.Sprintf("the state of region %s went back", regions.Followed(st))
+func holdReason(source *regions.Federation, lost []*identities.Project) string {
+	reason := fmt.Sprintf("the state of region %s went back", source.Version.Authority)
 	var names []string
-	for _, p := range deletedBy(st, rows) {
+	for _, p := range lost {
 		names = append(names, p.Name)
 	}
 	if names == nil {

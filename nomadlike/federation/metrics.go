@@ -6,14 +6,16 @@ import (
 )
 
 var (
-	metricUp  = gauges.New("region_up", "1 if another region has answered this server's last call.", "region")
-	metricAge = gauges.New("region_identities_age_seconds", "Age of this region's copy of the identities.")
+	metricUp   = gauges.New("region_up", "1 if another region has answered this server's last call.", "region")
+	metricAge  = gauges.New("region_identities_age_seconds", "Age of this region's copy of the identities.")
+	metricHeld = gauges.New("region_held", "1 while this region waits for consent to copy older identities.")
 )
 
 // Metrics is a gauges.Collector for the other regions. It calls none of them.
 func (f *Federation) Metrics(set gauges.Set) {
 	st := f.core.Stale()
 	if regions.Followed(st) != "" {
+		set(metricHeld, gauges.OneIf(regions.GetHold(st) != nil))
 		set(metricAge, now().Sub(regions.CopiedAt(st)).Seconds())
 	}
 	f.mu.Lock()

@@ -19,7 +19,7 @@ func TestMetrics(t *testing.T) {
 	require.Empty(t, scrape())
 	require.NoError(t, west.join(east.token("west")))
 	west.Federation.Survey(t.Context())
-	require.Regexp(t, `^region_identities_age_seconds \S+ region_up{region="east"} 1$`, scrape())
+	require.Regexp(t, `^region_held 0 region_identities_age_seconds \S+ region_up{region="east"} 1$`, scrape())
 	east.Federation.server.Close()
 	require.Eventually(t, func() bool {
 		west.Federation.Survey(t.Context())

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -79,7 +80,7 @@ func (f *Federation) rpcIdentities(ctx context.Context, s rpc.Stream) error {
 func (f *Federation) sendChanges(ctx context.Context, s rpc.Stream, copied [][]byte) error {
 	var seen state.RowFollower
 	for first := true; ; first = false {
-		st, err := f.core.Read(ctx) // a server that is cut off must not confirm an old state
+		st, err := f.readOffered(ctx)
 		if err = cmp.Or(context.Cause(ctx), err); err != nil {
 			return err
 		}
@@ -110,6 +111,37 @@ func (f *Federation) sendChanges(ctx context.Context, s rpc.Stream, copied [][]b
 		pause, cancel := context.WithTimeout(ctx, confirmPause)
 		_ = ws.Wait(pause)
 		cancel()
+	}
+}
+
+// readOffered returns a state to send. The log has its version before any other region does, so that servers which
+// start from old disks know what they had sent by then, however many changes they have counted since.
+func (f *Federation) readOffered(ctx context.Context) (state.Reader, error) {
+	for {
+		started := f.offered.Load()
+		st, err := f.core.Read(ctx) // a server that is cut off must not confirm an old state
+		if err != nil || !regions.RecordsRestores(st) {
+			return st, err
+		}
+		req := &regions.OfferRequest{}
+		if !started {
+			req.StartID = nomadlike.NewHexID()
+		} else if regions.Offered(st) {
+			return st, nil
+		}
+		if _, err := regions.Offer.Propose(ctx, f.core, req); err != nil {
+			return nil, err
+		}
+		f.offered.Store(true)
+		after, err := f.core.Read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		// A copy of st would be held for a restore that was recorded between st and its offer.
+		newest := regions.GetFederation(after)
+		if newest != nil && newest.LastRestore() == regions.GetFederation(st).LastRestore() {
+			return st, nil
+		}
 	}
 }
 

@@ -89,6 +89,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Region {{ $labels.region }} does not answer.
+      - alert: KilonovaRegionHeld
+        expr: max without (instance) (kilonova_region_held) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: This region copies no identities until `kilonova region promote` or `kilonova region follow`.
       - alert: KilonovaIdentitiesOld
         expr: min without (instance) (kilonova_region_identities_age_seconds) > 600
         for: 5m

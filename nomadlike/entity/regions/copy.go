@@ -98,6 +98,7 @@ func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 	}
 	ageTable.Put(tx, &copyAge{At: r.At})
 	holdTable.Delete(tx, only)
+	putOffer(tx) // after a handover, other regions have this version from the former authority
 	return fsm.None{}, nil
 }
 

@@ -4,6 +4,7 @@ package regions
 
 import (
 	"cmp"
+	"fmt"
 	"reflect"
 	"slices"
 
@@ -23,7 +24,7 @@ type Federation struct {
 	GossipKey []byte `codec:"key" json:"-"`
 	// Keystone is set if an external Keystone has the identities. Regions then copy the list of regions, but no users.
 	Keystone bool `codec:"keystone,omitempty"`
-	// Restores has the last restores of the authoritative region, the oldest first.
+	// Restores has the last points at which the original may have gone back, the oldest first.
 	Restores []Restore `codec:"restores,omitempty" since:"16,drop"`
 	// Removed has the regions that were removed and have not joined again.
 	Removed []string `codec:"removed,omitempty" since:"16,drop"`
@@ -134,10 +135,14 @@ var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *Pro
 	}
 	if Followed(tx) == "" { // the original becomes a complete copy
 		ageTable.Put(tx, &copyAge{At: r.Now})
+	} else if settings.Reached(tx, fsm.FormatOwners) {
+		f.addRestore(Restore{ID: fmt.Sprintf("%s@%d", r.Name, tx.Index()), To: f.Version, Cause: byPromotion})
 	}
 	takeStaged(tx)
+	hold := cmp.Or(GetHold(tx), &Hold{})
 	holdTable.Delete(tx, only)
-	f.Version = Version{Epoch: r.From + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
+	f.Version = Version{Epoch: max(r.From, hold.Epoch) + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
 	federationTable.Put(tx, &f)
+	putOffer(tx)
 	return fsm.None{}, nil
 }).Since(fsm.FormatRegions)

@@ -89,8 +89,11 @@ func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) str
 		if had == of(v) {
 			return nil
 		}
-		if err := s.checkQoSRemoval(rd, caller, had, v); err != nil || of(v) == "" {
+		if err := s.checkQoSRemoval(rd, caller, had, v); err != nil {
 			return err
+		}
+		if of(v) == "" || of(v) == had {
+			return nil
 		}
 		if _, err := s.QoSPolicies.find(rd, caller, of(v)); err != nil {
 			return err
@@ -101,13 +104,15 @@ func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) str
 }
 
 // checkQoSRemoval refuses to take a policy from a resource unless the caller may use that policy. Operators
-// impose limits with policies that they do not share. id may be "".
+// impose limits with policies that they do not share. A router that loses its gateway keeps such a policy for the
+// next one, as in Neutron. id may be "".
 func (s *Service) checkQoSRemoval(rd state.Reader, caller policy.Caller, id structs.QoSPolicyID, resource any) error {
-	if router, ok := resource.(*networks.Router); ok && router.ExternalID == "" { // it goes with the gateway
-		return nil
-	}
 	old := networks.GetQoSPolicy(rd, id)
 	if old == nil || s.QoSPolicies.Shows(rd, caller, old) {
+		return nil
+	}
+	if router, ok := resource.(*networks.Router); ok && router.ExternalID == "" {
+		router.QoSPolicyID = id
 		return nil
 	}
 	e := structs.Errorf(structs.KindForbidden, "Only a user with access to QoS policy %s can remove or replace it.", id)

@@ -646,13 +646,24 @@ func notifyAddresses(tx *state.Txn, old, p *Port) {
 	}
 }
 
-// checkFloatingTargets refuses to take an address from a port while a floating IP leads to it.
+// checkFloatingTargets refuses to take an address from a port while a floating IP or port forwarding leads to it.
 func checkFloatingTargets(r state.Reader, p *Port) error {
+	if !settings.Reached(r, fsm.FormatOwners) {
+		return nil
+	}
+	kept := func(a netip.Addr) bool {
+		return slices.ContainsFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.Address == a })
+	}
 	for f := range PortFloatingIPs(r, p.ID) {
-		kept := slices.ContainsFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.Address == f.FixedIP })
-		if !kept && settings.Reached(r, fsm.FormatOwners) {
+		if !kept(f.FixedIP) {
 			return errorf(ReasonBadRequest, "Bad port request: floating IP %s leads to the fixed IP %s. Keep that "+
 				"address, or disassociate the floating IP first.", f.Address, f.FixedIP)
+		}
+	}
+	for f := range PortForwardings(r, p.ID) {
+		if !kept(f.FixedIP) {
+			return errorf(ReasonBadRequest, "Bad port request: port forwarding %s of floating IP %s leads to the "+
+				"fixed IP %s. Keep that address, or delete the port forwarding first.", f.ID, f.FloatingIPID, f.FixedIP)
 		}
 	}
 	return nil

@@ -82,6 +82,10 @@ func TestPortForwardings(t *testing.T) {
 	c.delete(member, second).want(204)
 
 	forward(member, f, ssh).want(201)
+	c.put(member, "/ports/"+p, `{"port": {"fixed_ips": [{"ip_address": "10.0.0.8"}]}}`).refused(400, "BadRequest")
+	c.put(member, "/ports/"+p, `{"port": {"fixed_ips": [{"ip_address": "10.0.0.8"}, {"ip_address": "10.0.0.9"}]}}`).
+		want(200)
+	require.Len(t, c.get(member, f+"/port_forwardings").list("port_forwardings"), 1)
 	c.delete(member, "/ports/"+p).want(204)
 	require.Empty(t, c.get(member, f+"/port_forwardings").list("port_forwardings"))
 	require.Nil(t, c.get(member, f).json("floatingip")["router_id"])

@@ -137,4 +137,15 @@ func TestMemberCannotLiftAPrivatePolicy(t *testing.T) {
 		c.put(admin, path, fmt.Sprintf(body, shared)).want(200)
 		c.put(member, path, fmt.Sprintf(body, "null")).want(200)
 	}
+
+	setGateway := func(token, info string) any {
+		changed := c.put(token, "/routers/"+router, `{"router": {"external_gateway_info": {`+info+`}}}`).want(200)
+		return changed.json("router")["external_gateway_info"]
+	}
+	outside := `"network_id": "` + public + `"`
+	setGateway(admin, outside+`, "qos_policy_id": `+private)
+	require.Nil(t, setGateway(member, ""))
+	require.Contains(t, setGateway(member, outside), "qos_policy_id")
+	setGateway(admin, "")
+	require.NotContains(t, setGateway(member, outside), "qos_policy_id")
 }

@@ -414,6 +414,8 @@ func TestRefusedExports(t *testing.T) {
 	require.NoError(t, vm.AddDevice(l.ctx, added))
 	_, err = d.ExportDisks(l.ctx, move)
 	require.ErrorContains(t, err, "added in vCenter")
+	shelve := &driver.SnapshotRequest{InstanceRef: next(spec), Path: filepath.Join(t.TempDir(), "root"), Format: "vmdk"}
+	require.ErrorContains(t, d.Snapshot(l.ctx, shelve), "added in vCenter")
 }
 
 func TestLiveMigrationIsAbortedByAnotherProcess(t *testing.T) {

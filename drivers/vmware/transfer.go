@@ -194,7 +194,15 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	if req.Format != diskFormat {
 		return driver.Errorf(driver.KindInvalid, "invalid snapshot format %q (want %s)", req.Format, diskFormat)
 	}
-	return d.change(ctx, req.InstanceRef, func(g *guest) error { return g.export(ctx, req.Path, req.Quiesce) })
+	return d.change(ctx, req.InstanceRef, func(g *guest) error {
+		// A shelve stops the guest, takes a snapshot and deletes the VM. The request does not tell it from others.
+		if g.power() != driver.PowerRunning {
+			if err := g.checkNoAddedDisk(ctx); err != nil {
+				return err
+			}
+		}
+		return g.export(ctx, req.Path, req.Quiesce)
+	})
 }
 
 // export writes the root disk to path, which appears when it is whole.

@@ -75,6 +75,35 @@ func TestPurgeRefusesARouterOfOthersNetworks(t *testing.T) {
 	do(t, "project delete -purge shop")
 }
 
+func TestPurgeRefusesWhatAnotherProjectsJobNames(t *testing.T) {
+	c := newNetworkCloud(t)
+	c.switchProject("shop")
+	network := do(t, "network create -cidr 10.1.0.0/24 -t {{.id}} web")
+	group := do(t, "security-group create -t {{.id}} open")
+	t.Setenv("OS_PROJECT_NAME", "admin")
+	for kind, id := range map[string]string{"network": network, "security_group": group} {
+		sendBody(t, "POST /network/v2.0/rbac-policies", fmt.Sprintf(`{"rbac_policy": {"object_type": %q,
+			"object_id": %q, "action": "access_as_shared", "target_tenant": "*"}}`, kind, id))
+	}
+	sendBody(t, "PUT /v1/jobs/other", strings.Replace(oneSlot, `"web"`, `"web", "security_groups": ["open"]`, 1))
+	require.Contains(t, refused(t, "project delete -purge shop"), network+": job-version other/1")
+	do(t, "network delete "+network)
+	require.Contains(t, refused(t, "project delete -purge shop"), group+": job-version other/1")
+	do(t, "security-group delete "+group)
+	do(t, "project delete -purge shop")
+}
+
+func TestKeyPairOfADeletedUser(t *testing.T) {
+	c := newNetworkCloud(t)
+	const user = "0123456789abcdef0123456789abcdef"
+	_, err := instances.KeypairCreate.Propose(t.Context(), c.core,
+		&instances.KeypairCreateRequest{Keypair: instances.Keypair{UserID: user, Name: "left"}})
+	require.NoError(t, err)
+	require.Contains(t, do(t, "user resources "+user), "left")
+	do(t, "api -microversion 2.10 DELETE /compute/v2.1/os-keypairs/left?user_id="+user)
+	require.Nil(t, instances.GetKeypair(c.core.Stale(), user, "left"))
+}
+
 func TestProjectDeleteRefusesObjects(t *testing.T) {
 	t.Parallel()
 	has := func(kind string) api.Inventory {

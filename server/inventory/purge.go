@@ -38,7 +38,7 @@ func Purge(ctx context.Context, core nomadlike.Core, caller policy.Caller,
 	if err := p.read(); err != nil {
 		return nil, err
 	}
-	if err := p.checkRouters(); err != nil {
+	if err := cmp.Or(p.checkRouters(), p.checkNamed()); err != nil {
 		return nil, err
 	}
 	// The jobs go first, or they would replace their instances.
@@ -104,18 +104,47 @@ func (p *purge) checkRouters() error {
 	return nil
 }
 
+// checkNamed returns KindConflict if a job of another project names a network or security group, because
+// owners.Purge keeps only those with a port.
+func (p *purge) checkNamed() error {
+	for _, k := range kinds {
+		if k.name != "network" && k.name != "security-group" {
+			continue
+		}
+		for entity := range k.owned(p.rd, p.project) {
+			id := describe(entity).ID
+			for _, g := range p.foreignUses(k.name, id) {
+				if g.Kind == "job-version" {
+					return structs.Errorf(structs.KindConflict, "%s %s: %w (want that job purged, or the %[1]s "+
+						"deleted first)", k.name, id, useError(g))
+				}
+			}
+		}
+	}
+	return nil
+}
+
 // checkUnshared returns an error if another project uses a resource.
 func (p *purge) checkUnshared(kind, id string) error {
+	uses := p.foreignUses(kind, id)
+	if len(uses) == 0 {
+		return nil
+	}
+	return useError(uses[0])
+}
+
+func (p *purge) foreignUses(kind, id string) []api.ResourceGroup {
 	if usedBy[kind] == nil {
 		return nil
 	}
 	s := &search{list: newList(p.rd), except: p.project}
 	usedBy[kind](s, id)
-	if len(s.groups) == 0 {
-		return nil
-	}
-	user := s.groups[0].Resources[0]
-	return fmt.Errorf("%s %s of project %s uses it", s.groups[0].Kind, user.ID, user.ProjectID)
+	return s.groups
+}
+
+func useError(g api.ResourceGroup) error {
+	user := g.Resources[0]
+	return fmt.Errorf("%s %s of project %s uses it", g.Kind, user.ID, user.ProjectID)
 }
 
 func propose[Req, Resp any](p *purge, c fsm.Command[Req, Resp], req *Req) error {

@@ -18,7 +18,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	if q.Services != "" || q.EC2 || q.Restriction != "" || q.JobNeeds != "" {
+	if q.Services != "" || q.EC2 || q.Blackhole || q.Restriction != "" || q.JobNeeds != "" {
 		return true
 	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
@@ -37,6 +37,9 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 		return false
 	}
 	if q.JobNeeds != "" && h.host.Format < fsm.FormatJobs {
+		return false
+	}
+	if q.Blackhole && h.host.Format < fsm.FormatOwners {
 		return false
 	}
 	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
@@ -93,6 +96,9 @@ func (networkFilter) why(q *query, h *candidate) string {
 	}
 	if q.JobNeeds != "" && h.host.Format < fsm.FormatJobs {
 		return TooOld + q.JobNeeds
+	}
+	if q.Blackhole && h.host.Format < fsm.FormatOwners {
+		return TooOld + "blackhole routes"
 	}
 	return NotServed + q.Services
 }

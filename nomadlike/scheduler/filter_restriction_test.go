@@ -32,3 +32,19 @@ func TestOlderHostsGetNoRestrictedPorts(t *testing.T) {
 	w.put(&upgraded)
 	require.Equal(t, h.ID, place("provider rules").HostID)
 }
+
+func TestOlderHostsGetNoInstancesBehindBlackholes(t *testing.T) {
+	t.Parallel()
+	w, cache := newWorld(), NewCache()
+	placed := func(format fsm.Format, blackhole bool) bool {
+		h := hostNo(1)
+		h.Format = format
+		w.put(h)
+		r := small(1)
+		r.Blackhole = blackhole
+		return w.scheduler(t, cache).Place([]Request{r})[0].HostID == h.ID
+	}
+	require.True(t, placed(fsm.FormatOwners-1, false))
+	require.False(t, placed(fsm.FormatOwners-1, true))
+	require.True(t, placed(fsm.FormatOwners, true))
+}

@@ -38,6 +38,7 @@ type Request struct {
 	Networks     []*networks.Network
 	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
 	EC2          bool     // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
+	Blackhole    bool     // networks.HasBlackhole of one of the networks
 	Restriction  string   // networks.Restriction of one of the ports, or ""
 	JobNeeds     string   // jobs.Group.NeedsOfHost of its slot, or ""
 	Stores       []string // of the instance's volumes; "" is any store
@@ -101,6 +102,8 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	}
 	req.EC2 = ins.GuestOptions().Restricts() || slices.ContainsFunc(req.Networks,
 		func(n *networks.Network) bool { return networks.NeedsEgress(r, n.ID) })
+	req.Blackhole = slices.ContainsFunc(req.Networks,
+		func(n *networks.Network) bool { return networks.HasBlackhole(r, n.ID) })
 	return req, true
 }
 

@@ -143,6 +143,17 @@ func NeedsEgress(r state.Reader, id structs.NetworkID) bool {
 	return false
 }
 
+// HasBlackhole reports whether a router drops packets of a network that hosts before fsm.FormatOwners would pass on.
+func HasBlackhole(r state.Reader, id structs.NetworkID) bool {
+	for p := range portTable.Scan(r, "router", string(id), OwnerRouterInterface) {
+		v := routerOf(r, p)
+		if v != nil && slices.ContainsFunc(v.Blackholes(r), func(b Blackhole) bool { return b.PortID == p.ID }) {
+			return true
+		}
+	}
+	return false
+}
+
 // SetRouting replaces the restrictions and the extra routes of a router, as a part of a command. It writes
 // nothing if they are the same.
 func SetRouting(tx *state.Txn, old *Router, egress []Egress, routes []Route, now structs.Time) error {

@@ -30,7 +30,7 @@ var unfilledTables = map[string]string{
 	"hosts":                        "it names the operator of an action, as an audit record",
 	"drains":                       "a drain names its operator, as an audit record",
 	"default_security_group_rules": "these templates leave their project empty",
-	"orphans":                      "hosts report these guests, and only an operator decides on them",
+	"orphans":                      "it needs a restore; server/inventory tests their removal",
 	"object_uploads":               "only the grants of an unfinished object name a project",
 }
 

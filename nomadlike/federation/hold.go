@@ -11,6 +11,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -28,6 +30,9 @@ func (f *Federation) checkHold(ctx context.Context, l duty.Lead, st state.Reader
 	old := cmp.Or(regions.GetHold(st), &regions.Hold{})
 	hold := &regions.Hold{Meta: old.Meta, RestoreID: source.LastRestore(), Epoch: max(old.Epoch, source.Version.Epoch),
 		Reason: holdReason(source, lost)}
+	if !settings.Reached(st, fsm.FormatOwners) { // without a stored hold, a promotion would take these rows
+		return fmt.Errorf("%s (want every server of this region upgraded, before a promotion)", hold.Reason)
+	}
 	refusal := fmt.Errorf("%s (want `kilonova region promote` or `kilonova region follow` in this region)", hold.Reason)
 	if *hold == *old {
 		return refusal

@@ -408,6 +408,9 @@ func TestUnhealthyGuestsAreRebootedOneAtATimeAndThenReplaced(t *testing.T) {
 		spec.Groups[0].Repair = &api.RepairSpec{Restarts: new(1)}
 		c.settle(spec)
 		c.sick[c.instance(0).ID], c.sick[c.instance(1).ID] = true, true
+		c.stop() // so that the keeper sees both failures at once
+		c.runChecks()
+		c.lead()
 		c.pass(4 * time.Minute)
 		c.requireStates(jobs.SlotUnhealthy, jobs.SlotUnhealthy)
 		require.Equal(t, networks.RankRunning, networks.GetPort(c.core.Stale(), c.ports()[0]).Member.Rank)

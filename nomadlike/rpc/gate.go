@@ -21,8 +21,10 @@ const (
 	// gateTick is the interval in which the gate gets an allowance. Its unit is one message of a host.
 	gateTick = time.Millisecond
 	// busyAllowance and idleAllowance are for each processor, if other goroutines wait for one and if not.
-	busyAllowance, idleAllowance = 1, 8
-	handshakeCost                = 16
+	busyAllowance, idleAllowance = 4, 16
+	// With more than backlog waiting goroutines for each processor, a tick allows only one message.
+	backlog       = 8
+	handshakeCost = 32
 	// A timer that is more than lateTimer late shows that the process has had no processor.
 	watchInterval, lateTimer = 50 * time.Millisecond, 100 * time.Millisecond
 	// settleTime is how long messages pass the gate after that, and after an election.
@@ -79,9 +81,12 @@ func (g *gate) admit(processors int, waiting func() uint64) {
 			}
 		}
 		for allowance <= 0 && g.sleep(gateTick) {
-			if waiting() > 0 {
+			switch n := waiting(); {
+			case n > uint64(backlog*processors):
+				allowance++
+			case n > 0:
 				allowance += busyAllowance * processors
-			} else {
+			default:
 				allowance += idleAllowance * processors
 			}
 		}

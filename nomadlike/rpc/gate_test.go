@@ -46,6 +46,8 @@ func TestMessagesOfHostsWaitOnlyWhileRaftIsInDanger(t *testing.T) {
 		electing.Store(false)
 		waiting.Store(1)
 		require.InEpsilon(t, hosts/busyAllowance*gateTick, crowd(false), 0.05, "the new leader is busy")
+		waiting.Store(backlog + 1)
+		require.InEpsilon(t, hosts*gateTick, crowd(false), 0.05, "Raft would wait behind more")
 		time.Sleep(settleTime)
 		require.Zero(t, crowd(false))
 	})

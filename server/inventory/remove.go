@@ -74,7 +74,8 @@ func (p *purge) groupSnapshot(s *volumes.GroupSnapshot) error {
 		return nil
 	}
 	for part := range volumes.MemberSnapshots(p.rd, s.ID) {
-		if err := cmp.Or(p.checkThawed(part.VolumeID), p.checkUnshared("volume-snapshot", string(part.ID))); err != nil {
+		err := cmp.Or(p.checkThawed(part.VolumeID), p.checkUnshared("volume-snapshot", string(part.ID)))
+		if err != nil {
 			return err
 		}
 	}

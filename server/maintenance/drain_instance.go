@@ -87,6 +87,7 @@ func (t *turn) moveEnded(k *task) bool {
 	case op.Status == instances.OpSucceeded && op.Kind == instances.OpStop:
 	case op.Status == instances.OpSucceeded:
 		k.Moved = moves.Cold
+	case k.ins.Task == instances.TaskDeleting: // which has ended the move, and empties the host too
 	case t.refusedLive(op):
 		k.NotLive = failure(op)
 	default:

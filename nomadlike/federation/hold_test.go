@@ -47,7 +47,7 @@ func TestRestoredAuthorityNeedsConsent(t *testing.T) {
 		before := west.Stale()
 		restore()
 		for i := range 20 {
-			require.NoError(t, east.addProject(structs.ProjectID(fmt.Sprint(i))))
+			require.NoError(t, east.addProject(structs.ProjectID(fmt.Sprint("other-", i))))
 		}
 		require.True(t, regions.MustHold(before, regions.GetFederation(east.Stale()), false), "also with a higher serial")
 		west.await("the hold", held)

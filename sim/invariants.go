@@ -121,9 +121,6 @@ func checkGroups(r state.Reader, left map[leftHost]bool) error {
 			if m := instances.OpenMigration(r, ins); m.Open() {
 				hosts = append(hosts, m.SourceID, m.DestID)
 			}
-			if ins.HostID != "" {
-				placed++
-			}
 			for _, h := range hosts {
 				if g.Policy == instances.PolicyAffinity && moves.MustLeave(r, ins, h) {
 					left[leftHost{g.ID, h}] = true
@@ -135,6 +132,9 @@ func checkGroups(r state.Reader, left map[leftHost]bool) error {
 				if g.Policy == instances.PolicyAntiAffinity && int64(len(members[h])) > g.PerHost() {
 					return fmt.Errorf("%s has %v on %s, but allows %d", g.ID, members[h], h, g.PerHost())
 				}
+			}
+			if ins.HostID != "" && !left[leftHost{g.ID, ins.HostID}] {
+				placed++
 			}
 		}
 		if g.Policy == instances.PolicyAffinity && placed > 1 && len(members) > 1 {

@@ -309,3 +309,17 @@ func TestSurplusSlotsKeepTheBudget(t *testing.T) {
 		c.requireStates(available, available, available, jobs.SlotChanging)
 	})
 }
+
+func TestCountIsKeptIfTheFirstSuccessOvertakesASubmission(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(checked(2, "1", "0"))
+		spec := checked(1, "1", "0")
+		spec.Groups[0].Metadata = bad
+		sub, err := c.prepare(c.ctx, alice, c.core.Stale(), spec)
+		require.NoError(t, err)
+		c.wait()
+		require.NoError(t, c.put(c.ctx, sub.old, sub.request()))
+		c.wait()
+		c.requireDeployed(3, 2)
+	})
+}

@@ -53,8 +53,9 @@ func CountsAfter(r state.Reader, j *Job, v *Version) (counts []Count) {
 		return nil
 	}
 	stable := StableVersion(r, j.Key)
-	revertible := keepsGuests(r) && stable != nil
-	reverts := revertible && v.CopyOf == stable.Number && stable.Number != j.Version
+	// A job without a stable version may have one by the time that these counts are committed.
+	revertible := keepsGuests(r) && j.Version > 0
+	reverts := revertible && stable != nil && v.CopyOf == stable.Number && stable.Number != j.Version
 	for _, g := range v.Groups {
 		counts = append(counts, j.Count(g.Name))
 	}

@@ -23,7 +23,6 @@ const columnsView = `"view": {"type": "string", "enum": ["columns"]}, "state": {
 
 var (
 	showQuery      = querySchema("")
-	listQuery      = querySchema(paging)
 	hostsQuery     = querySchema(paging + columnsView)
 	instancesQuery = querySchema(paging + columnsView +
 		`"flavor": {"type": "string"}, "host": {"type": "string"}, "name": {"type": "string"}, "project": {"type": "string"},

@@ -15,7 +15,7 @@ import (
 )
 
 // origins keeps an instances.GuestOrigin for each guest, in a file that is named after its instance.
-// The files are not synced, because builds wait for them and an operator can do without one.
+// A new file is not synced, because builds wait for it. A guest without one is an orphan of unknown origin.
 type origins struct {
 	dir string // "" keeps nothing
 	// unused has the time since which prune has found no guest for a file. The clock of files may jump.

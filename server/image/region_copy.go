@@ -78,8 +78,8 @@ func hasNamesake(rd state.Reader, of *images.Image) bool {
 	return false
 }
 
-// copier returns the caller with the rights to create a copy. Whoever may create images may copy one that is for all
-// projects: its data and all its attributes come from the region that has published it.
+// copier returns the caller with the rights to create a copy. Whoever may create images may copy a public or
+// community image: its data and all its attributes come from the region that has published it.
 func copier(caller policy.Caller, want *images.Image) policy.Caller {
 	if forAll(want) && !caller.IsAdmin() && authorizeCreate(access{caller}, nil) == nil {
 		caller.Roles, caller.Rules = []string{"admin", "member", "reader"}, nil

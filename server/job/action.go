@@ -68,8 +68,8 @@ func (s *Service) act(ctx context.Context, rd state.Reader, j *jobs.Job, steps [
 	}
 }
 
-// needsNoOwner reports whether a step only ends what its job does not want any more, after a stop, a scaling or
-// a timeout. That must not wait for a user who is gone. External services take no request without a token.
+// needsNoOwner reports whether a step only removes what its job does not want, or starts a guest that the job has
+// stopped. That must not wait for a user who is gone. External services take no request without a token.
 func (s *Service) needsNoOwner(st *step) bool {
 	switch st.action {
 	case start: // of a guest that the job has stopped

@@ -22,7 +22,7 @@ import (
 )
 
 // With a tenth of the processor, an election with 2,000 hosts takes at most three times as long as
-// with 3. With -v the test shows the times, and what became of the leases.
+// with 3. No host goes down. With -v the test shows the times, also those of the renewals.
 func TestElectionWithManyHosts(t *testing.T) {
 	if !*long {
 		t.Skip("needs -long")
@@ -94,6 +94,9 @@ func electionTimes(t *testing.T, hosts int) (times []time.Duration) {
 				100*time.Millisecond)
 			t.Logf("%d hosts: no lease awaited %s after the kill: %q", hosts,
 				time.Since(died).Round(time.Millisecond), renewals(others))
+			for _, line := range renewals(others) {
+				require.Contains(t, line, "down=0")
+			}
 		}()
 		servers[i].start()
 	}

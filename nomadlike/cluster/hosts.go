@@ -114,7 +114,8 @@ func (l *leases) cover(h *instances.Host) {
 // returns for how long nothing more ends.
 //
 // After a pause of this server, heartbeats wait in its sockets, or their senders have given up. So no
-// lease ends until the hosts have had the time for one more beat.
+// lease ends until the hosts have had the time for one more beat. The same holds while hosts are still
+// reaching a new leader for the first time: the rest may be queued behind them.
 func (l *leases) ended(pending []instances.HostStatusChange,
 	beat time.Duration) ([]instances.HostStatusChange, time.Duration) {
 	l.mu.Lock()
@@ -123,6 +124,9 @@ func (l *leases) ended(pending []instances.HostStatusChange,
 	l.stretch = stretchFor(l.table.Len(), l.capacity, l.stretch)
 	if at.Sub(l.checked) > shortestPause {
 		l.graceEnd = at.Add(beat*l.stretch + shortestPause)
+	}
+	if len(l.recovery.awaited) > 0 && l.recovery.arrived != 0 {
+		l.graceEnd = max(l.graceEnd, l.recovery.arrived.Add(beat))
 	}
 	if l.checked = at; at < l.graceEnd {
 		return l.withoutLease(pending), l.graceEnd.Sub(at)
@@ -214,7 +218,8 @@ func (l *leases) renew(id structs.HostID, epoch uint64) bool {
 		return false
 	}
 	_, ok := l.table.Renew(id, epoch, l.clock())
-	if ok {
+	if ok && l.recovery.awaited[id] {
+		l.recovery.arrived = l.clock()
 		l.recovery.settle(id, true)
 	}
 	return ok

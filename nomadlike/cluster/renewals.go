@@ -61,6 +61,7 @@ type leaseRecovery struct {
 	began   time.Time
 	awaited map[structs.HostID]bool
 	down    int
+	arrived structs.Time  // by leases.clock, of the last first renewal
 	took    time.Duration // set when awaited has become empty
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -49,4 +50,28 @@ func TestNewLeaderCountsTheLeasesThatItAwaits(t *testing.T) {
 	awaited, took := l.leases.recovered()
 	require.Zero(t, awaited)
 	require.Positive(t, took)
+}
+
+func TestNoLeaseEndsWhileHostsStillReachTheNewLeader(t *testing.T) {
+	t.Parallel()
+	const beat = 10 * time.Second
+	at := structs.Time(1)
+	l, hosts := manyLeases(&at)
+	l.recovery = leaseRecovery{logger: hclog.NewNullLogger(), awaited: map[structs.HostID]bool{}}
+	for _, h := range hosts {
+		l.recovery.awaited[h.ID] = true
+	}
+	nextSecond := func() (down int) {
+		at = at.Add(time.Second)
+		ended, _ := l.ended(nil, beat)
+		return len(ended)
+	}
+	for _, h := range hosts[:60] { // for two leases
+		require.True(t, l.renew(h.ID, h.Epoch))
+		require.Zero(t, nextSecond())
+	}
+	for range 8 {
+		require.Zero(t, nextSecond())
+	}
+	require.NotZero(t, nextSecond())
 }

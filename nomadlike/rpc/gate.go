@@ -32,6 +32,9 @@ const (
 	// serverProtocol is offered by servers in their TLS handshakes, which then skip the gate. It proves
 	// nothing, and gives no other right.
 	serverProtocol = "kilonova-server"
+	// spareProtocol is offered by a host that has a connection to another server, or is waiting for one. Hosts try
+	// the next server when one is slow, and these handshakes would crowd out those of hosts without any server.
+	spareProtocol = "kilonova-spare"
 )
 
 // gate lets hosts have the processor time that the rest of a server leaves, and a minimum. All their
@@ -39,13 +42,15 @@ const (
 type gate struct {
 	ctx                  context.Context
 	handshakes, messages chan struct{} // a send passes the gate
+	spares               chan struct{} // likewise, for handshakes with spareProtocol
 	inDanger             atomic.Bool
 }
 
 // PreferServers puts the work of hosts behind that of servers. electing reports whether the server knows
 // no leader. It must be called before Serve.
 func (s *Server) PreferServers(electing func() bool) {
-	s.gate = &gate{ctx: s.ctx, handshakes: make(chan struct{}), messages: make(chan struct{})}
+	s.gate = &gate{ctx: s.ctx, handshakes: make(chan struct{}), messages: make(chan struct{}),
+		spares: make(chan struct{})}
 	s.wg.Go(func() { s.gate.watch(electing) })
 	s.wg.Go(func() { s.gate.admit(runtime.GOMAXPROCS(0), waitingGoroutines()) })
 }
@@ -70,15 +75,14 @@ func (g *gate) admit(processors int, waiting func() uint64) {
 			owed--
 			allowance--
 		} else {
-			select {
-			case <-g.handshakes:
-				owed = handshakeCost
-				allowance -= handshakeCost
-			case <-g.messages:
-				allowance--
-			case <-g.ctx.Done():
+			cost := g.passNext()
+			if cost == 0 {
 				return
 			}
+			if cost == handshakeCost {
+				owed = cost
+			}
+			allowance -= cost
 		}
 		for allowance <= 0 && g.sleep(gateTick) {
 			switch n := waiting(); {
@@ -90,6 +94,28 @@ func (g *gate) admit(processors int, waiting func() uint64) {
 				allowance += idleAllowance * processors
 			}
 		}
+	}
+}
+
+// passNext lets one handshake or message pass, and returns its cost, or 0 when the server closes. A spare
+// connection passes only if nothing else waits.
+func (g *gate) passNext() int {
+	select {
+	case <-g.handshakes:
+		return handshakeCost
+	case <-g.messages:
+		return 1
+	default:
+	}
+	select {
+	case <-g.handshakes:
+		return handshakeCost
+	case <-g.spares:
+		return handshakeCost
+	case <-g.messages:
+		return 1
+	case <-g.ctx.Done():
+		return 0
 	}
 }
 
@@ -131,15 +157,26 @@ func (g *gate) beforeHandshakes(c *tls.Config) *tls.Config {
 		if slices.Contains(hello.SupportedProtos, serverProtocol) {
 			return nil, nil
 		}
+		queue := g.handshakes
+		if slices.Contains(hello.SupportedProtos, spareProtocol) {
+			queue = g.spares
+		}
 		ctx, cancel := context.WithTimeout(g.ctx, handshakeTimeout-time.Second)
 		defer cancel()
 		select {
-		case g.handshakes <- struct{}{}:
+		case queue <- struct{}{}:
 			return nil, nil
 		case <-ctx.Done():
 			return nil, errBusy
 		}
 	}
+	return c
+}
+
+// asSpare returns a configuration that offers spareProtocol.
+func asSpare(c *tls.Config) *tls.Config {
+	c = c.Clone()
+	c.NextProtos = append(slices.Clone(c.NextProtos), spareProtocol)
 	return c
 }
 

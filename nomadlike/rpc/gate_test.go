@@ -84,3 +84,29 @@ func TestHandshakesLeaveHalfOfTheGateToMessages(t *testing.T) {
 		handshakes.Wait()
 	})
 }
+
+func TestSpareConnectionsPassLast(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{ctx: t.Context(), handshakes: make(chan struct{}), spares: make(chan struct{})}
+		admit := g.beforeHandshakes(&tls.Config{}).GetConfigForClient
+		const hosts = 20
+		passed := make(chan bool, 2*hosts)
+		for i := range 2 * hosts {
+			spare, config := i < hosts, &tls.Config{}
+			if spare {
+				config = asSpare(config)
+			}
+			go func() {
+				if _, err := admit(&tls.ClientHelloInfo{SupportedProtos: config.NextProtos}); err == nil {
+					passed <- spare
+				}
+			}()
+			synctest.Wait()
+		}
+		go g.admit(1, func() uint64 { return 1 })
+		for i := range 2 * hosts {
+			require.Equal(t, i >= hosts, <-passed)
+		}
+	})
+}

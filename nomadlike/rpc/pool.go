@@ -49,6 +49,7 @@ type session struct {
 	peer  Identity
 	err   error
 	idle  chan *callStream
+	spare bool // see spareProtocol
 
 	users   atomic.Int32 // running calls and streams; it grows only under Pool.mu
 	streams atomic.Int32 // those of them that are open streams
@@ -132,7 +133,7 @@ func (p *Pool) Close() {
 }
 
 // dial opens a connection for the protocol first.
-func (p *Pool) dial(ctx context.Context, addr string, first byte) (net.Conn, error) {
+func (p *Pool) dial(ctx context.Context, addr string, first byte, spare bool) (net.Conn, error) {
 	conn, err := p.dialer(ctx, addr)
 	if err != nil {
 		return nil, err
@@ -147,7 +148,11 @@ func (p *Pool) dial(ctx context.Context, addr string, first byte) (net.Conn, err
 			return nil, err
 		}
 	} else if p.tls != nil {
-		tc := tls.Client(conn, p.tls.outgoing(p.anyAgent))
+		config := p.tls.outgoing(p.anyAgent)
+		if spare {
+			config = asSpare(config)
+		}
+		tc := tls.Client(conn, config)
 		if err := tc.HandshakeContext(ctx); err != nil {
 			_ = conn.Close()
 			return nil, err
@@ -173,7 +178,7 @@ func (p *Pool) session(ctx context.Context, addr string) (*session, error) {
 	}
 	s := p.sessions[addr]
 	if s == nil || !s.connecting() && !s.connected() {
-		s = &session{ready: make(chan struct{}), idle: make(chan *callStream, maxIdle)}
+		s = &session{ready: make(chan struct{}), idle: make(chan *callStream, maxIdle), spare: p.hasServer()}
 		p.sessions[addr] = s
 		go p.connect(addr, s)
 	}
@@ -189,13 +194,26 @@ func (p *Pool) session(ctx context.Context, addr string) (*session, error) {
 	}
 }
 
+// hasServer reports whether a session with a server is open, or is being opened with priority. The caller holds mu.
+func (p *Pool) hasServer() bool {
+	if p.anyAgent {
+		return false
+	}
+	for _, s := range p.sessions {
+		if s.connected() || (s.connecting() && !s.spare) {
+			return true
+		}
+	}
+	return false
+}
+
 // connect opens a session. It does not use the context of the first caller, because others may
 // still wait for the session when that context ends.
 func (p *Pool) connect(addr string, s *session) {
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	defer close(s.ready)
-	conn, err := p.dial(ctx, addr, byteRPC)
+	conn, err := p.dial(ctx, addr, byteRPC, s.spare)
 	if err == nil {
 		if s.peer, _ = p.tls.peerOf(conn); p.trust != nil {
 			s.peer, _ = p.trust.peerOf(conn)
@@ -383,7 +401,7 @@ func (l *RaftLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Co
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn, err := l.pool.dial(ctx, string(addr), byteRaft)
+	conn, err := l.pool.dial(ctx, string(addr), byteRaft, false)
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ func TestRegionsReachOnlyTheirMethods(t *testing.T) {
 		require.Error(t, call(p, "Raft.Propose"))
 	}
 	for _, p := range []*Pool{foreign, pool(west, "server.east.kilonova", false)} {
-		if conn, err := p.dial(t.Context(), addr, byteRaft); err == nil {
+		if conn, err := p.dial(t.Context(), addr, byteRaft, false); err == nil {
 			require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
 			_, err = conn.Read(make([]byte, 1))
 			require.NotContains(t, err.Error(), "timeout", "a connection for Raft is closed")

@@ -57,21 +57,34 @@ func resourcesCommand(r *resource, lists string,
 	})
 }
 
-// noteDependents prints what uses an item that is about to be deleted, or what a user owns. It prints nothing in a
-// cloud that cannot tell.
+// noteDependents prints what uses an item that is about to be deleted. It prints nothing in a cloud that cannot tell.
 func (q *request) noteDependents(ctx context.Context, r *resource, item record) {
 	ctx, cancel := context.WithTimeout(ctx, usesTimeout)
 	defer cancel()
 	kind := strings.ReplaceAll(r.word, " ", "-")
-	switch {
-	case r == userResource:
-		owned, _ := q.connection.native.UserResources(ctx, item.text("id"), api.InventoryOptions{})
-		q.noteGroups("The "+r.label(item)+" has:", owned.Groups)
-		q.noteGaps(owned)
-	case slices.Contains(inventory.UsedKinds(), kind):
+	if slices.Contains(inventory.UsedKinds(), kind) {
 		uses, _ := q.connection.native.Uses(ctx, kind, item.text(r.idKey))
 		q.noteGroups("The "+r.label(item)+" is used by:", uses.Groups)
 	}
+}
+
+// deleteUser deletes a user, and prints its resources if the cloud can tell.
+func deleteUser(ctx context.Context, q *request, user record) error {
+	listing, cancel := context.WithTimeout(ctx, usesTimeout)
+	defer cancel()
+	owned, _ := q.connection.native.UserResources(listing, user.text("id"), api.InventoryOptions{})
+	err := userResource.remove(ctx, q.in, user)
+	q.noteOwned("The "+userResource.label(user)+" has:", owned, err)
+	q.noteGaps(owned)
+	return err
+}
+
+// noteOwned prints the resources of a project or user, with their fates unless its deletion was refused.
+func (q *request) noteOwned(heading string, owned api.Inventory, refusal error) {
+	if refusal != nil {
+		owned.Groups = withoutFates(owned.Groups)
+	}
+	q.noteGroups(heading, owned.Groups)
 }
 
 // noteGroups prints a line for each group below a heading, or nothing.

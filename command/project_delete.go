@@ -71,13 +71,15 @@ func (c *projectDeletion) deleteProject(ctx context.Context, q *request, project
 	if err := c.checkRegions(q, owned); err != nil {
 		return err
 	}
-	q.noteGroups("The project has:", owned.Groups)
+	var refusal error
 	if !c.keep && !c.force {
-		if err := cmp.Or(q.checkEmpty(ctx, project.text("id")), checkNoData(owned)); err != nil {
-			return err
-		}
+		refusal = cmp.Or(q.checkEmpty(ctx, project.text("id")), checkNoData(owned))
 	}
-	return projectResource.remove(ctx, q.in, project)
+	if refusal == nil {
+		refusal = projectResource.remove(ctx, q.in, project)
+	}
+	q.noteOwned("The project has:", owned, refusal)
+	return refusal
 }
 
 func checkNoData(owned api.Inventory) error {
@@ -136,7 +138,7 @@ func (q *request) checkNoHold(ctx context.Context) error {
 	}
 	all, err := q.connection.native.Regions(ctx)
 	for _, r := range all {
-		if r.Status == "held" {
+		if r.Held {
 			return fmt.Errorf("region %s is held (want `kilonova region promote` or `follow` there first)", r.Name)
 		}
 	}

@@ -29,7 +29,7 @@ func init() {
 	register(func() *definition { return statusCommand[userView](userResource) })
 	register(func() *definition {
 		return deleteCommand(userResource, "Deletes users with their key pairs; for administrators. Their instances "+
-			"stay. Their jobs need another member to run them.", nil)
+			"stay. Their jobs need another member to run them.", deleteUser)
 	})
 	register(func() *definition { return enableCommand(userResource, true) })
 	register(func() *definition { return enableCommand(userResource, false) })

@@ -74,8 +74,10 @@ func TestProjectDeleteNamesWhatIsLeft(t *testing.T) {
 	t.Setenv("OS_PROJECT_NAME", "admin")
 	require.Contains(t, refused(t, "project delete shop"),
 		"-force):\n  instance web ("+instance+")\n  volume data ("+volume+")\n")
+	require.NotRegexp(t, `\((deleted|stays)`, refused(t, "project delete shop"))
 	do(t, "instance delete "+instance)
 	require.NotContains(t, refused(t, "project delete shop"), "web")
 	do(t, "project create empty")
 	do(t, "project delete empty")
+	require.Contains(t, notesOf(t, "project delete -keep-resources shop"), "volume (stays): data")
 }

@@ -168,7 +168,7 @@ func TestRestoreAndDeletionSpareAnotherRegion(t *testing.T) {
 
 	c.enter("RegionOne")
 	_, err := c.try("admin", "project delete shop", "")
-	require.ErrorContains(t, err, "job in RegionTwo (deleted): web")
+	require.ErrorContains(t, err, "job in RegionTwo: web")
 	require.ErrorContains(t, err, "has instances in region RegionTwo")
 	fresh := &ownerCloud{newDev(t, "-driver", "fake"), map[string]string{}}
 	for _, target := range []*ownerCloud{c, fresh} {
@@ -178,6 +178,7 @@ func TestRestoreAndDeletionSpareAnotherRegion(t *testing.T) {
 	c.do("admin", "operator snapshot restore -allow-authority old.snap", "")
 	c.waitLog("this region keeps its identities")
 	require.Regexp(t, `RegionTwo .* held .* lacks the projects shop`, c.do("admin", "region list", ""))
+	require.ErrorContains(t, second(c.try("admin", "project delete -purge -skip-unreachable demo", "")), "is held")
 
 	c.enter("RegionTwo")
 	c.do("alice", "job status web", "")

@@ -181,8 +181,8 @@ func regionPromote() *definition {
 	return &definition{name: "region promote", usage: "[options]", synopsis: "Make a region the authoritative one",
 		agent: true, output: true,
 		prose: "Makes the region of -region or -address the authoritative one. If the present one answers, it hands " +
-			"over and nothing is lost. If not, its changes of identities that this region has missed are lost, also " +
-			"when it returns. For administrators.",
+			"over and nothing is lost. If not, its changes of identities that this region has missed are lost. It " +
+			"is held when it returns, if it would lose a project. For administrators.",
 		run: func(ctx context.Context, s *session, _ []string) error {
 			client, err := s.native(ctx)
 			if err != nil {

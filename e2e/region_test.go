@@ -121,6 +121,7 @@ func TestRegionsConnected(t *testing.T) {
 	require.NotContains(t, catalog(west), "north")
 	north.must(503, admin, "GET", serversPath, "")
 	west.must(401, north.login("admin"), "GET", serversPath, "")
+	north.await("the removal", func() error { return north.has(1, "north was removed", "region", "list") })
 	north.join(west)
 	north.must(200, admin, "GET", serversPath, "")
 	east.await("all servers in gossip", func() error { return east.has(5, "alive", "server", "members", "-wan") })

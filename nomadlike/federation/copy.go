@@ -114,33 +114,41 @@ func sendRevocations(ctx context.Context, l duty.Lead, s rpc.Stream) error {
 	}
 }
 
-// takeChange receives one change and commits it. wasCopy says that this region followed another when s began.
-func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, source string, wasCopy bool) error {
+// receiveChange returns all parts of the next change as one.
+func receiveChange(s rpc.Stream) (*fromOriginal, error) {
 	var received [][]state.Row
 	var m fromOriginal
 	for !m.Last {
 		m = fromOriginal{}
 		if err := s.Recv(&m); err != nil {
-			return err
+			return nil, err
 		}
 		received = append(received, m.Rows)
+	}
+	m.Rows = slices.Concat(received...)
+	return &m, nil
+}
+
+// takeChange receives one change and commits it. wasCopy says that this region followed another when s began.
+func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, source string, wasCopy bool) error {
+	m, err := receiveChange(s)
+	if err != nil {
+		return err
 	}
 	st, at := l.Stale(), now()
 	if wasCopy && regions.Followed(st) == "" { // only a new comparison finds what it has written since its promotion
 		return errRestart
 	}
-	rows, err := changesOf(st, slices.Concat(received...), m.Buckets)
+	rows, record, err := f.checkChange(ctx, l, st, m)
 	if err != nil {
-		return err
-	}
-	if err := f.checkHold(ctx, l, st, rows); err != nil {
 		return err
 	}
 	pause := agePause
 	if f.cfg.MaxAge > 0 {
 		pause = min(pause, f.cfg.MaxAge/4)
 	}
-	if len(rows) == 0 && at.Sub(regions.CopiedAt(st)).Abs() < pause {
+	if len(rows) == 0 && regions.GetHold(st) == nil && at.Sub(regions.CopiedAt(st)).Abs() < pause {
+		f.copied.Store(record)
 		return nil
 	}
 	all, change := parts(rows), nomadlike.NewHexID()
@@ -153,7 +161,8 @@ func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, 
 			return err
 		}
 	}
-	if regions.Followed(st) == "" {
+	f.copied.Store(record)
+	if regions.GetFederation(st).Version.Authority == f.cfg.Region {
 		f.logLost(st, "another region was promoted, its identities have replaced those of this one", source, rows)
 	} else if regions.GetHold(st) != nil {
 		f.logLost(st, "the hold has ended, other identities have replaced those of this region", source, rows)

@@ -55,6 +55,9 @@ type Federation struct {
 	claims   map[string]*status // by region, the answers of the last survey
 
 	offered atomic.Bool // this process has committed a regions.Offer
+	// copied is the source's record in the last change that this process took, with the restores that an older log
+	// format drops.
+	copied atomic.Pointer[regions.Federation]
 }
 
 // askPause is the least time between two requests of CatchUp to the authoritative region.
@@ -137,6 +140,7 @@ func (f *Federation) Lead(ctx context.Context, l duty.Lead) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { f.repeat(ctx, "publish this region's addresses", f.publish) })
+	wg.Go(func() { f.watchRemoval(ctx) })
 	f.repeat(ctx, copySubject, func(ctx context.Context) error { return f.follow(ctx, l) })
 }
 
@@ -170,8 +174,8 @@ func (f *Federation) CatchUp(ctx context.Context) error {
 		return nil
 	}
 	if regions.GetHold(f.core.Stale()) != nil {
-		return structs.Errorf(structs.KindUnavailable, "region %s does not follow the authoritative region %s, whose "+
-			"state went back", f.cfg.Region, authority)
+		return structs.Errorf(structs.KindUnavailable, "region %s is held, and does not follow the authoritative "+
+			"region %s", f.cfg.Region, authority)
 	}
 	original, err := f.originals.Ask(ctx)
 	if err == nil {

@@ -43,12 +43,23 @@ type site struct {
 	stop func()
 	// losesJoin fails the command Join, as if the leader were lost after the admission.
 	losesJoin atomic.Bool
+	// downFor has the regions whose calls fail, as if this one had no leader.
+	downFor sync.Map
 }
 
 // siteCore is the Core of a site's Federation.
 type siteCore struct {
 	*coretest.Core
 	losesJoin *atomic.Bool
+	downFor   *sync.Map
+}
+
+func (c siteCore) Read(ctx context.Context) (state.Reader, error) {
+	st, err := c.Core.Read(ctx)
+	if _, ok := c.downFor.Load(rpc.CallerRegion(ctx)); ok {
+		return nil, structs.Errorf(structs.KindUnavailable, "no leader")
+	}
+	return st, err
 }
 
 func (c siteCore) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
@@ -71,7 +82,7 @@ func newSite(t testing.TB, name string, keystone bool, peers ...string) *site {
 		s.Info.Peers = append(s.Info.Peers, nomadlike.Peer{Addr: addr})
 	}
 	s.Federation = New(Config{Name: "one", Region: name, RPCAddr: server.Addr().String(), GossipBind: "127.0.0.1:0",
-		Keystone: keystone, Logger: hclog.NewNullLogger()}, siteCore{s.Core, &s.losesJoin})
+		Keystone: keystone, Logger: hclog.NewNullLogger()}, siteCore{s.Core, &s.losesJoin, &s.downFor})
 	s.Register(server, rpc.NewPool(nil))
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -272,7 +283,10 @@ func TestReturnOfAPromotedRegion(t *testing.T) {
 	require.Positive(t, regions.GetFederation(east.Stale()).Version.Compare(claim))
 	east.Federation.Survey(t.Context())
 	require.Empty(t, east.source())
-	west.await("the identities of east", func(st state.Reader) bool { return identities.GetProject(st, "kept") != nil })
+	west.await("the hold", heldFor("projects lost"))
+	west.losesJoin.Store(false)
+	require.NoError(t, west.join(token))
+	require.NotNil(t, identities.GetProject(west.Stale(), "kept"))
 	require.Nil(t, identities.GetProject(west.Stale(), "lost"))
 }
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -20,38 +19,95 @@ import (
 // namedProjects limits the names in the reason of a hold.
 const namedProjects = 10
 
-// checkHold returns an error, and stores a hold, if rows would take this region back without an operator's consent.
-func (f *Federation) checkHold(ctx context.Context, l duty.Lead, st state.Reader, rows []state.Row) error {
-	source := federationAfter(st, rows)
+// checkChange returns the rows that st must write for a change, and the source's record. It returns an error, and
+// stores a hold, if they would take this region back without an operator's consent.
+func (f *Federation) checkChange(ctx context.Context, p fsm.Proposer, st state.Reader,
+	m *fromOriginal) ([]state.Row, *regions.Federation, error) {
+	c := regions.Comparison{Own: regions.GetFederation(st)}
+	copied := f.copied.Load()
+	if len(c.Own.Restores) == 0 && copied != nil && copied.Version == c.Own.Version {
+		c.Own = copied
+	}
+	c.Source = federationAfter(c.Own, m.Rows) // before changesOf fits it to this region's log format
+	rows, err := changesOf(st, m.Rows, m.Buckets)
+	if err != nil {
+		return nil, nil, err
+	}
 	lost := deletedBy(st, rows)
-	if !regions.MustHold(st, source, len(lost) > 0) {
-		return nil
+	c.LosesProject = len(lost) > 0
+	c.Differs = slices.ContainsFunc(rows, func(row state.Row) bool {
+		return row.Table != "federation" && row.Table != regions.Revocations
+	})
+	if regions.MustHold(st, c) {
+		return nil, nil, f.refuse(ctx, p, st, newHold(st, c.Source, holdReason(c, lost)))
 	}
+	superseded := regions.Followed(st) == "" && c.Source.Version.Compare(c.Own.Version) > 0
+	if superseded && settings.Reached(st, fsm.FormatOwners) {
+		// The comparison misses a project that is created meanwhile. A hold stops such changes before the next one.
+		reason := fmt.Sprintf("region %s was promoted", c.Source.Version.Authority)
+		_, err := regions.HoldPut.Propose(ctx, p, newHold(st, c.Source, reason))
+		return nil, nil, cmp.Or(err, errRestart)
+	}
+	return rows, c.Source, nil
+}
+
+// checkHandOver is checkChange for the present tables of a server. The leader may not have seen them yet, or may be
+// unable to store its hold.
+func (f *Federation) checkHandOver(ctx context.Context, st state.Reader, server Server) error {
+	s, err := f.pool.OpenStream(server.verified(ctx), server.addr, "Region.Identities")
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if err := s.Send(&fromCopy{Sums: sumsOf(st)}); err != nil {
+		return err
+	}
+	m, err := receiveChange(s)
+	if err != nil {
+		return err
+	}
+	_, _, err = f.checkChange(ctx, f.core, st, m)
+	return err
+}
+
+func newHold(st state.Reader, source *regions.Federation, reason string) *regions.Hold {
 	old := cmp.Or(regions.GetHold(st), &regions.Hold{})
-	hold := &regions.Hold{Meta: old.Meta, RestoreID: source.LastRestore(), Epoch: max(old.Epoch, source.Version.Epoch),
-		Reason: holdReason(source, lost)}
-	if !settings.Reached(st, fsm.FormatOwners) { // without a stored hold, a promotion would take these rows
-		return fmt.Errorf("%s (want every server of this region upgraded, before a promotion)", hold.Reason)
+	return &regions.Hold{Meta: old.Meta, RestoreID: source.LastRestore(), Epoch: max(old.Epoch, source.Version.Epoch),
+		Authority: source.Version.Authority, Removed: old.Removed, Reason: reason}
+}
+
+// refuse stores a hold, and returns its reason as KindConflict.
+func (f *Federation) refuse(ctx context.Context, p fsm.Proposer, st state.Reader, hold *regions.Hold) error {
+	if !settings.Reached(st, fsm.FormatOwners) {
+		return needsUpgrade(hold.Reason)
 	}
-	refusal := fmt.Errorf("%s (want `kilonova region promote` or `kilonova region follow` in this region)", hold.Reason)
-	if *hold == *old {
+	refusal := structs.Errorf(structs.KindConflict, "%s (want `kilonova region promote` or `kilonova region follow` "+
+		"in this region)", hold.Reason)
+	old := regions.GetHold(st)
+	if old != nil && *hold == *old {
 		return refusal
 	}
-	if _, err := regions.HoldPut.Propose(ctx, l, hold); err != nil {
+	if _, err := regions.HoldPut.Propose(ctx, p, hold); err != nil {
 		return errors.Join(refusal, err)
 	}
 	f.logger.Error("this region keeps its identities", "error", refusal)
 	return refusal
 }
 
-// federationAfter returns the record of the federation that st has after rows.
-func federationAfter(st state.Reader, rows []state.Row) *regions.Federation {
-	after := regions.GetFederation(st)
+// needsUpgrade is the refusal in a region whose log format has no holds.
+func needsUpgrade(reason string) error {
+	return structs.Errorf(structs.KindConflict, "%s (want every server of this region upgraded, before a promotion)",
+		reason)
+}
+
+// federationAfter returns the record of the federation in rows, or else before.
+func federationAfter(before *regions.Federation, rows []state.Row) *regions.Federation {
+	after := before
 	for _, row := range rows {
 		if row.Table != "federation" {
 			continue
 		}
-		_, _ = row.Rewritten(func(entity any) error { // changesOf has decoded it before
+		_, _ = row.Rewritten(func(entity any) error { // changesOf reports the error
 			after = entity.(*regions.Federation)
 			return nil
 		})
@@ -59,8 +115,11 @@ func federationAfter(st state.Reader, rows []state.Row) *regions.Federation {
 	return after
 }
 
-func holdReason(source *regions.Federation, lost []*identities.Project) string {
-	reason := fmt.Sprintf("the state of region %s went back", source.Version.Authority)
+func holdReason(c regions.Comparison, lost []*identities.Project) string {
+	reason := fmt.Sprintf("the state of region %s went back", c.Source.Version.Authority)
+	if c.SourceWasRemoved() {
+		reason = fmt.Sprintf("region %s was promoted after its removal", c.Source.Version.Authority)
+	}
 	var names []string
 	for _, p := range lost {
 		names = append(names, p.Name)

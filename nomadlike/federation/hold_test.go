@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +12,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges/gaugestest"
@@ -20,6 +23,43 @@ import (
 )
 
 func held(st state.Reader) bool { return regions.GetHold(st) != nil }
+
+// mustHold compares st with tables that differ, but have all its projects.
+func mustHold(st state.Reader, source *regions.Federation) bool {
+	return regions.MustHold(st, regions.Comparison{Own: regions.GetFederation(st), Source: source, Differs: true})
+}
+
+func heldFor(reason string) func(state.Reader) bool {
+	return func(st state.Reader) bool { return held(st) && strings.Contains(regions.GetHold(st).Reason, reason) }
+}
+
+func (s *site) promote() (handedOver bool) {
+	s.t.Helper()
+	handedOver, err := s.Promote(s.t.Context())
+	require.NoError(s.t, err)
+	return handedOver
+}
+
+func (s *site) deleteProject(id structs.ProjectID) {
+	require.NoError(s.t, fsmtest.Propose(s.Core, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: id}))
+}
+
+func (s *site) setFormat(format fsm.Format) {
+	s.Write(func(tx *state.Txn) {
+		c := *settings.GetClusterSettings(tx)
+		c.Format = format
+		settings.PutClusterSettings(tx, &c)
+	})
+}
+
+// requireFollows fails unless a new project of the authority arrives without a hold.
+func (s *site) requireFollows(authority *site) {
+	s.t.Helper()
+	id := structs.ProjectID(nomadlike.NewHexID())
+	require.NoError(s.t, authority.addProject(id))
+	s.await("a new project", func(st state.Reader) bool { return hasProject(id)(st) || heldFor("went back")(st) })
+	require.Nil(s.t, regions.GetHold(s.Stale()))
+}
 
 func hasProject(id structs.ProjectID) func(state.Reader) bool {
 	return func(st state.Reader) bool { return identities.GetProject(st, id) != nil }
@@ -49,11 +89,11 @@ func TestRestoredAuthorityNeedsConsent(t *testing.T) {
 		for i := range 20 {
 			require.NoError(t, east.addProject(structs.ProjectID(fmt.Sprint("other-", i))))
 		}
-		require.True(t, regions.MustHold(before, regions.GetFederation(east.Stale()), false), "also with a higher serial")
+		require.True(t, mustHold(before, regions.GetFederation(east.Stale())), "also with a higher serial")
 		west.await("the hold", held)
 		require.True(t, hasProject("newer")(west.Stale()))
 		require.Contains(t, east.Federation.Survey(t.Context())[1].Hold, "newer")
-		require.ErrorContains(t, west.CatchUp(t.Context()), "went back")
+		require.ErrorContains(t, west.CatchUp(t.Context()), "is held")
 		require.Contains(t, gaugestest.Lines(gauges.Collector(west.Metrics)), "region_held 1")
 
 		require.NoError(t, west.Follow(t.Context()))
@@ -100,7 +140,7 @@ func TestAuthorityFromOldDisksNeedsConsent(t *testing.T) {
 		}
 		sent, err := New(east.cfg, east.Core).readOffered(t.Context())
 		require.NoError(t, err)
-		return regions.MustHold(west.Stale(), regions.GetFederation(sent), false)
+		return mustHold(west.Stale(), regions.GetFederation(sent))
 	}
 	require.False(t, holdsAfterStart(), "with the present disks")
 	east.Write(func(tx *state.Txn) {
@@ -132,7 +172,7 @@ func TestPromotionOfALaggingRegionNeedsConsent(t *testing.T) {
 		require.NoError(t, err)
 		west.await("the hold", held)
 		require.Contains(t, regions.GetHold(west.Stale()).Reason, "north went back, and lacks the projects newer")
-		require.False(t, regions.MustHold(west.Stale(), regions.GetFederation(north.Stale()), false))
+		require.False(t, mustHold(west.Stale(), regions.GetFederation(north.Stale())))
 		if follow {
 			require.NoError(t, west.Follow(t.Context()))
 		} else {
@@ -152,12 +192,12 @@ func TestHoldDependsOnLostChanges(t *testing.T) {
 	source := *regions.GetFederation(st)
 	known := slices.Clip(source.Restores)
 	source.Restores = append(known, regions.Restore{ID: "complete", To: source.Version})
-	require.False(t, regions.MustHold(st, &source, false))
+	require.False(t, mustHold(st, &source))
 	source.Restores = nil
-	require.True(t, regions.MustHold(st, &source, false), "disks from before the first record")
+	require.True(t, mustHold(st, &source), "disks from before the first record")
 	source.Restores = known
 	source.Version.Serial--
-	require.True(t, regions.MustHold(st, &source, false), "servers that start from old disks")
+	require.True(t, mustHold(st, &source), "servers that start from old disks")
 }
 
 func TestRegionThatMissedARemoval(t *testing.T) {
@@ -182,4 +222,139 @@ func TestRegionThatMissedARemoval(t *testing.T) {
 	east.stop()
 	east.claims = map[string]*status{"north": back.claims["west"]}
 	require.Empty(t, east.source(), "a region that has followed the removed one takes no other with it")
+}
+
+func TestFormerAuthorityNeedsConsent(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"follow", "promote"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			east, west := newAuthority(t, 1), newSite(t, "west", false)
+			require.NoError(t, west.join(east.token("west")))
+			east.downFor.Store("west", true)
+			require.NoError(t, east.addProject("newer"))
+			require.False(t, west.promote())
+			east.downFor.Clear()
+			east.await("the promotion", func(st state.Reader) bool {
+				return heldFor("lacks the projects newer")(st) || !hasProject("newer")(st)
+			})
+			require.True(t, hasProject("newer")(east.Stale()))
+			require.ErrorContains(t, east.addProject("refused"), "authoritative region west")
+			all := east.Federation.Survey(t.Context())
+			require.Contains(t, all[0].Hold, "newer")
+			require.True(t, all[1].Authoritative)
+
+			if choice == "follow" {
+				require.NoError(t, east.Follow(t.Context()))
+				east.requireFollows(west)
+			} else {
+				require.False(t, east.promote())
+				west.requireFollows(east)
+			}
+			for _, s := range []*site{east, west} {
+				require.Equal(t, choice == "promote", hasProject("newer")(s.Stale()))
+			}
+		})
+	}
+}
+
+func TestFormerAuthorityTakesALaterDeletion(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	complete := regions.GetFederation(east.Stale())
+	later := *complete
+	later.Version = regions.Version{Epoch: 2, Authority: "west", Serial: 100}
+	c := regions.Comparison{Own: complete, Source: &later, LosesProject: true}
+	require.True(t, regions.MustHold(east.Stale(), c), "a promotion that an older log format has not recorded")
+	later.Restores = append(slices.Clip(later.Restores), regions.Restore{To: complete.Version, Cause: "promotion"})
+	require.False(t, regions.MustHold(east.Stale(), c))
+}
+
+func TestRegionThatReachesOnlyARemovedOne(t *testing.T) {
+	t.Parallel()
+	for _, authority := range []string{"answers", "is lost after the removal"} {
+		t.Run(authority, func(t *testing.T) {
+			t.Parallel()
+			east := newAuthority(t, 1)
+			west, north := newSite(t, "west", false), newSite(t, "north", false)
+			require.NoError(t, north.join(east.token("north")))
+			require.NoError(t, west.join(east.token("west")))
+			require.NoError(t, north.CatchUp(t.Context()))
+			east.downFor.Store("north", true)
+			require.NoError(t, east.Remove(t.Context(), "west"))
+			if authority != "answers" {
+				west.await("the removal", heldFor("west was removed"))
+				east.downFor.Store("", true) // callers that no record knows
+			}
+			require.False(t, west.promote())
+			north.await("the promotion", func(st state.Reader) bool {
+				return heldFor("after its removal")(st) || regions.Followed(st) == "west"
+			})
+			require.Equal(t, "east", regions.Followed(north.Stale()))
+
+			east.downFor.Clear()
+			north.requireFollows(east)
+			require.Nil(t, regions.Get(north.Stale(), "west"))
+		})
+	}
+}
+
+// newMixedFormats returns an authority, and a region whose log format has no holds.
+func newMixedFormats(t *testing.T) (east, west *site) {
+	east, west = newAuthority(t, 1), newSite(t, "west", false)
+	west.setFormat(fsm.FormatOwners - 1)
+	require.NoError(t, west.join(east.token("west")))
+	return east, west
+}
+
+func TestOlderFormatTakesNoStateThatWentBack(t *testing.T) {
+	t.Parallel()
+	for _, changes := range []int{20, 0} { // with a higher serial, and with a lower one
+		east, west := newMixedFormats(t)
+		restore := east.save()
+		require.NoError(t, east.addProject("newer"))
+		west.await("the project", hasProject("newer"))
+		started := regions.Comparison{Own: regions.GetFederation(west.Stale()),
+			Source: regions.GetFederation(east.Stale()), LosesProject: true}
+		require.True(t, regions.MustHold(west.Stale(), started), "a new leader cannot rule out old disks")
+		east.downFor.Store("west", true)
+		restore()
+		for i := range changes {
+			require.NoError(t, east.addProject(structs.ProjectID(fmt.Sprint("other-", i))))
+		}
+		east.downFor.Clear()
+		_, err := west.Promote(t.Context())
+		require.ErrorContains(t, err, "lacks the projects newer (want every server of this region upgraded")
+		require.Empty(t, regions.Followed(east.Stale()))
+
+		west.setFormat(fsm.FormatOwners)
+		west.await("the hold", held)
+		require.False(t, west.promote())
+		require.True(t, hasProject("newer")(west.Stale()))
+	}
+}
+
+func TestUpgradeAfterAnEarlierRestoreIsNotHeld(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	token := east.token("west")
+	require.NoError(t, east.addProject("shop"))
+	east.save()()
+	west.setFormat(fsm.FormatOwners - 1)
+	require.NoError(t, west.join(token))
+	east.deleteProject("shop")
+	west.requireFollows(east)
+	unchanged := regions.Comparison{Own: regions.GetFederation(west.Stale()),
+		Source: regions.GetFederation(east.Stale())}
+	require.False(t, regions.MustHold(west.Stale(), unchanged), "a new leader, which has seen no restore")
+	west.setFormat(fsm.FormatOwners)
+	west.requireFollows(east)
+}
+
+func TestHandOverToAnOlderFormatIsNotHeld(t *testing.T) {
+	t.Parallel()
+	east, west := newMixedFormats(t)
+	require.True(t, west.promote())
+	east.requireFollows(west)
 }

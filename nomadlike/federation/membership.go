@@ -126,6 +126,8 @@ func (f *Federation) SetURL(ctx context.Context, name, address string) (err erro
 type joinRequest struct {
 	Secret    string            `codec:"secret"`
 	Applicant regions.Applicant `codec:"applicant"`
+	// AsksRemoval makes it a question for answerRemoval, which needs no secret.
+	AsksRemoval bool `codec:"asks_removal,omitempty"`
 }
 
 // copyTimeout is how long Join and Promote wait for the identities.
@@ -150,7 +152,8 @@ func (f *Federation) Join(ctx context.Context, text, address string) error {
 	if !settings.Reached(st, fsm.FormatRegions) {
 		return structs.Errorf(structs.KindNotSupported, "regions need a newer log format: upgrade every server")
 	}
-	req := &joinRequest{t.Secret, regions.Applicant{Keystone: f.cfg.Keystone, Federation: regions.Heritage(st)}}
+	req := &joinRequest{Secret: t.Secret,
+		Applicant: regions.Applicant{Keystone: f.cfg.Keystone, Federation: regions.Heritage(st)}}
 	if joined(st) {
 		req.Applicant.Version = regions.GetFederation(st).Version
 	}
@@ -186,6 +189,9 @@ func (f *Federation) rpcJoin(ctx context.Context, req *joinRequest) (*regions.Jo
 	st, err := f.core.Read(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if req.AsksRemoval {
+		return answerRemoval(st, &req.Applicant), nil
 	}
 	r := &req.Applicant.Region
 	req.Applicant.Key = rpc.Fingerprint(slices.Concat(append(slices.Clone(r.CAs), []byte(r.ClusterID))...))
@@ -231,11 +237,14 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 	req := &regions.PromoteRequest{Name: f.cfg.Region, From: regions.GetFederation(st).Version.Epoch}
 	server, err := f.Reach(ctx, former)
 	if err == nil && regions.GetHold(st) == nil { // a held region must not take the former one's tables
+		ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+		defer cancel()
+		if err := f.checkHandOver(ctx, st, server); err != nil {
+			return false, err
+		}
 		if _, err := Call[structs.Ack](ctx, server, "Region.HandOver", req); err != nil {
 			return false, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, copyTimeout)
-		defer cancel()
 		if f.awaitVersion(ctx, regions.Version{Epoch: req.From + 1, Authority: req.Name}) != nil {
 			return false, structs.Errorf(structs.KindTimeout, "region %s has handed over, but its last changes have "+
 				"not arrived yet", former)
@@ -245,8 +254,13 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 	switch {
 	case ctx.Err() != nil:
 		return false, cmp.Or(err, ctx.Err())
-	case regions.CopiedAt(st) == 0:
+	case regions.CopiedAt(st) == 0 && regions.GetHold(st) == nil: // a former authority has made no copy
 		return false, structs.Errorf(structs.KindConflict, "%w, and this region has never had its identities", err)
+	}
+	if err != nil {
+		if err := f.checkRemoval(ctx, st); err != nil {
+			return false, err
+		}
 	}
 	f.logger.Warn("promoting this region without the former one", "former", former, "copied_at",
 		regions.CopiedAt(st).Time())

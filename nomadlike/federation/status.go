@@ -63,7 +63,7 @@ func (f *Federation) Survey(ctx context.Context) []Status {
 	st := f.core.Stale()
 	var all []Status
 	for r := range regions.All(st) {
-		all = append(all, Status{Region: r, Authoritative: r.Name == regions.GetFederation(st).Version.Authority})
+		all = append(all, Status{Region: r, Authoritative: r.Name == regions.Authority(st)})
 	}
 	answers := make([]*status, len(all))
 	var wg sync.WaitGroup

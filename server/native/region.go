@@ -97,7 +97,7 @@ func (h regionRoutes) show(r *httpapi.Request, name string) (any, error) {
 		return nil, err
 	}
 	return h.view(r, federation.Status{Region: region,
-		Authoritative: regions.GetFederation(st).Version.Authority == name}), nil
+		Authoritative: regions.Authority(st) == name}), nil
 }
 
 func (h regionRoutes) createToken(r *httpapi.Request) (any, error) {

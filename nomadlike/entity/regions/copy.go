@@ -79,7 +79,7 @@ func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 		stagedTable.Put(tx, &stagedPart{Number: r.Number, Change: r.Change, Rows: r.Rows})
 		return fsm.None{}, nil
 	}
-	old, followed := GetFederation(tx), Followed(tx)
+	old := GetFederation(tx)
 	if old == nil {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "this cluster has joined no regions")
 	}
@@ -88,7 +88,7 @@ func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 	}
 	// The second case is a change that was on its way while this region was promoted.
 	if f := GetFederation(tx); f == nil || f.ID != old.ID || f.Version.Compare(old.Version) < 0 ||
-		followed == "" && f.Version.Compare(old.Version) == 0 {
+		(old.Version.Authority == Own(tx) && f.Version.Compare(old.Version) == 0) {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "the identities are older than those of epoch %d",
 			old.Version.Epoch)
 	}

@@ -73,8 +73,15 @@ func Followed(r state.Reader) string {
 	if f := GetFederation(r); f != nil && f.Version.Authority != Own(r) {
 		return f.Version.Authority
 	}
+	hold := GetHold(r)
+	if hold != nil { // a former authority, whose tables still name itself
+		return hold.Authority
+	}
 	return ""
 }
+
+// Authority returns the authoritative region.
+func Authority(r state.Reader) string { return cmp.Or(Followed(r), Own(r)) }
 
 // CopiesIdentities reports whether another region has the original of this cluster's identities.
 func CopiesIdentities(r state.Reader) bool { return Followed(r) != "" && !GetFederation(r).Keystone }
@@ -133,13 +140,17 @@ var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *Pro
 	if f.Version.Epoch != r.From {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "region %s was promoted meanwhile", f.Version.Authority)
 	}
+	hold := cmp.Or(GetHold(tx), &Hold{})
 	if Followed(tx) == "" { // the original becomes a complete copy
 		ageTable.Put(tx, &copyAge{At: r.Now})
 	} else if settings.Reached(tx, fsm.FormatOwners) {
-		f.addRestore(Restore{ID: fmt.Sprintf("%s@%d", r.Name, tx.Index()), To: f.Version, Cause: byPromotion})
+		restore := Restore{ID: fmt.Sprintf("%s@%d", r.Name, tx.Index()), To: f.Version, Cause: byPromotion}
+		if hold.Removed {
+			restore.Cause = byRemoval
+		}
+		f.addRestore(restore)
 	}
 	takeStaged(tx)
-	hold := cmp.Or(GetHold(tx), &Hold{})
 	holdTable.Delete(tx, only)
 	f.Version = Version{Epoch: max(r.From, hold.Epoch) + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
 	federationTable.Put(tx, &f)

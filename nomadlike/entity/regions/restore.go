@@ -28,6 +28,7 @@ const (
 	bySnapshot  cause = ""
 	byStart     cause = "start"     // of a server, which cannot tell whether its disk is an old copy
 	byPromotion cause = "promotion" // without the former authority
+	byRemoval   cause = "removal"   // the promotion of a removed region
 )
 
 func (f *Federation) addRestore(r Restore) {

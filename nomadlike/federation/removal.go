@@ -1,0 +1,105 @@
+package federation
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// A region that has missed a removal cannot tell the removed region's promotion from a failover, so the removed
+// region must record the difference. The others refuse its connections, except those for a join: it asks over these.
+
+// watchRemoval calls checkRemoval while the authoritative region does not answer, until ctx ends.
+func (f *Federation) watchRemoval(ctx context.Context) {
+	loop := duty.Loop{Subject: "check this region's membership", Every: surveyPause, Retry: surveyPause}
+	loop.Run(ctx, func(*duty.Round) error {
+		st := f.core.Stale()
+		f.mu.Lock()
+		down := f.claims != nil && f.claims[regions.Followed(st)] == nil
+		f.mu.Unlock()
+		if !down {
+			return nil
+		}
+		return f.checkRemoval(ctx, st)
+	})
+}
+
+// checkRemoval stores a hold if another region says that this one was removed. It returns an error if it cannot.
+func (f *Federation) checkRemoval(ctx context.Context, st state.Reader) error {
+	hold := *cmp.Or(regions.GetHold(st), &regions.Hold{})
+	if hold.Removed || regions.Followed(st) == "" || regions.GetFederation(st).Version.Pending() {
+		return nil
+	}
+	removed := f.askRemoval(ctx, st)
+	if !removed {
+		return nil
+	}
+	hold.Removed = true
+	hold.Reason = fmt.Sprintf("region %s was removed from the federation", f.cfg.Region)
+	if !settings.Reached(st, fsm.FormatOwners) {
+		return needsUpgrade(hold.Reason)
+	}
+	f.logger.Warn("this region was removed from the federation")
+	_, err := regions.HoldPut.Propose(ctx, f.core, &hold)
+	if structs.IsChanged(err) { // the leader and a promotion may both have asked
+		if st, err = f.core.Read(ctx); err == nil {
+			return f.checkRemoval(ctx, st)
+		}
+	}
+	return err
+}
+
+// askRemoval reports whether any server of another region knows that this region was removed.
+func (f *Federation) askRemoval(ctx context.Context, st state.Reader) bool {
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	own := regions.GetFederation(st)
+	req := &joinRequest{AsksRemoval: true, Applicant: regions.Applicant{Region: regions.Region{Name: f.cfg.Region},
+		Federation: own.ID, Version: own.Version}}
+	var removed atomic.Bool
+	ask := func(addr, pin string) {
+		answer, err := rpc.JoinRegion[regions.JoinRequest](ctx, f.pool, addr, pin, req)
+		if err == nil && len(answer.Federation.Removed) > 0 {
+			removed.Store(true)
+			cancel()
+		}
+	}
+	var wg sync.WaitGroup
+	for r := range regions.All(st) {
+		if r.Name == f.cfg.Region {
+			continue
+		}
+		for _, addr := range f.addresses(r) {
+			if f.cfg.TLS == nil {
+				wg.Go(func() { ask(addr, "") })
+			}
+			for _, ca := range r.CAs {
+				wg.Go(func() { ask(addr, rpc.Fingerprint(ca)) })
+			}
+		}
+	}
+	wg.Wait()
+	return removed.Load()
+}
+
+// answerRemoval returns an empty record, with only the applicant's name in Removed if that is true. A copy that is
+// older than the applicant's may have missed its return.
+func answerRemoval(st state.Reader, a *regions.Applicant) *regions.JoinRequest {
+	answer := &regions.JoinRequest{}
+	own := cmp.Or(regions.GetFederation(st), &regions.Federation{})
+	if own.ID == a.Federation && own.Version.Includes(a.Version) && slices.Contains(own.Removed, a.Region.Name) {
+		answer.Federation.Removed = []string{a.Region.Name}
+	}
+	return answer
+}

@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/console"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -210,7 +211,7 @@ const prunePeriod = 30 * time.Minute
 // pruneLoop removes unused images from the cache. It waits until all hosts have received their
 // instances from the cluster, because any image may be in use before.
 func (c *Client) pruneLoop(ctx context.Context) {
-	for sleep(ctx, prunePeriod) {
+	for wait.Sleep(ctx, prunePeriod) {
 		inUse, err := c.imagesInUse(ctx)
 		if err != nil {
 			c.logger.Warn("cannot list the images in use, image cache not pruned", "error",
@@ -288,7 +289,7 @@ func call[Resp any](ctx context.Context, c *Client, method string, req any) (*Re
 	var down outage
 	for began := time.Now(); ; {
 		resp, stalled, err := callEach[Resp](ctx, c, method, req)
-		if !stalled || time.Since(began) > callTimeout || !sleep(ctx, down.pause(minRetry)) {
+		if !stalled || time.Since(began) > callTimeout || !wait.Sleep(ctx, down.pause(minRetry)) {
 			return resp, err
 		}
 	}
@@ -408,18 +409,6 @@ func (c *Client) setBeat(ms int64) {
 	if d := time.Duration(ms) * time.Millisecond; d > 0 && d != c.beat {
 		c.beat = d
 		wake(c.beatChanged)
-	}
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

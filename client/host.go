@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -245,7 +246,8 @@ func (h *Host) retry(ctx context.Context, ch <-chan struct{}, period <-chan time
 	f func(context.Context) error) {
 	var again <-chan time.Time
 	var down outage
-	pause, logged := minRetry, ""
+	backoff := wait.Backoff{Min: minRetry, Max: maxRetry}
+	logged := ""
 	for {
 		select {
 		case <-ch:
@@ -262,9 +264,11 @@ func (h *Host) retry(ctx context.Context, ch <-chan struct{}, period <-chan time
 		}
 		again = nil
 		if err == nil {
-			pause, logged, down = minRetry, "", outage{}
+			backoff.Reset()
+			logged, down = "", outage{}
 			continue
 		}
+		pause := backoff.Next()
 		if transient(err) {
 			pause = down.pause(minRetry)
 			h.c.logger.Debug("cannot "+what+", retrying", "host", h.cfg.Name, "error", err)
@@ -273,7 +277,6 @@ func (h *Host) retry(ctx context.Context, ch <-chan struct{}, period <-chan time
 			h.c.logger.Warn("cannot "+what+", retrying", "host", h.cfg.Name, "error", err)
 		}
 		again = time.After(pause)
-		pause = min(2*pause, maxRetry)
 	}
 }
 

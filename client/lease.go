@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -189,7 +190,7 @@ func (h *Host) leaseLoop(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, capsTimeout)
 		defer cancel()
 		err := h.armDriver(ctx)
-		sleep(ctx, leasePause)
+		wait.Sleep(ctx, leasePause)
 		return runner.Translate(err)
 	})
 }

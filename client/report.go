@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -147,7 +148,8 @@ func halve[T any](all []T, send func([]T) error) {
 // deliver sends a message until the cluster accepts it. It returns an error if the cluster refuses
 // it or ctx ends.
 func deliver(ctx context.Context, h *Host, method string, req any) error {
-	for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
+	backoff := wait.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
+	for {
 		_, err := call[structs.Ack](ctx, h.c, method, req)
 		switch structs.KindOf(err) {
 		case structs.KindTooLarge:
@@ -164,7 +166,7 @@ func deliver(ctx context.Context, h *Host, method string, req any) error {
 			return nil
 		}
 		h.c.logger.Debug("cannot send report, retrying", "host", h.cfg.Name, "method", method, "error", err)
-		if !sleep(ctx, wait) {
+		if !backoff.Sleep(ctx) {
 			return ctx.Err()
 		}
 	}

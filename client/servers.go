@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -42,7 +43,7 @@ func serverFailed(err error) bool {
 const rebalancePeriod = 5 * time.Minute
 
 func (c *Client) rebalanceLoop(ctx context.Context) {
-	for sleep(ctx, rebalancePeriod/2+rand.N(rebalancePeriod)) {
+	for wait.Sleep(ctx, rebalancePeriod/2+rand.N(rebalancePeriod)) {
 		c.rebalance(ctx)
 	}
 }
@@ -122,7 +123,7 @@ func (h *Host) follow(ctx context.Context, what string, stream func(addr string)
 		if time.Since(began) > longestOutagePause { // the stream has worked, or the attempt was pause enough
 			down = outage{}
 		}
-		sleep(ctx, down.pause(shortest))
+		wait.Sleep(ctx, down.pause(shortest))
 		h.c.yieldToHeartbeats(ctx)
 	}
 }
@@ -135,7 +136,7 @@ const longestYield = 20 * time.Second
 func (c *Client) yieldToHeartbeats(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, longestYield)
 	defer cancel()
-	for c.unanswered.Load() && sleep(ctx, 250*time.Millisecond) {
+	for c.unanswered.Load() && wait.Sleep(ctx, 250*time.Millisecond) {
 	}
 }
 

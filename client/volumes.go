@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -68,7 +69,7 @@ func (h *Host) watchStores(ctx context.Context, last []volumes.StoreFacts, repor
 		if slices.ContainsFunc(last, func(f volumes.StoreFacts) bool { return f.Problem != "" }) {
 			period = problemPeriod
 		}
-		if !sleep(ctx, period) {
+		if !wait.Sleep(ctx, period) {
 			return
 		}
 		if now := h.volumes.Facts(ctx); !slices.EqualFunc(last, now, volumes.StoreFacts.Near) {
@@ -81,7 +82,8 @@ func (h *Host) watchStores(ctx context.Context, last []volumes.StoreFacts, repor
 // announceStores reports the stores until the cluster has them, which it cannot before all servers
 // are upgraded to a version with volumes. It returns false if ctx ends first.
 func (h *Host) announceStores(ctx context.Context, session volumes.HostSession) ([]volumes.StoreFacts, bool) {
-	for pause := minRetry; ; pause = min(2*pause, maxRetry) {
+	backoff := wait.Backoff{Min: minRetry, Max: maxRetry}
+	for {
 		facts := h.volumes.RecentFacts(ctx)
 		_, err := call[structs.Ack](ctx, h.c, "Volume.Report", &volumes.ReportRequest{HostSession: session,
 			Stores: &facts})
@@ -89,7 +91,7 @@ func (h *Host) announceStores(ctx context.Context, session volumes.HostSession) 
 			return facts, true
 		}
 		h.c.logger.Debug("cannot report the volume stores, retrying", "host", h.cfg.Name, "error", err)
-		if !sleep(ctx, pause) {
+		if !backoff.Sleep(ctx) {
 			return nil, false
 		}
 	}

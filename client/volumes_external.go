@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -128,7 +129,7 @@ func (h *Host) announceSystem(ctx context.Context, s connectorSystem) error {
 		if known {
 			return nil
 		}
-		if wake(h.kick); !sleep(ctx, minRetry) {
+		if wake(h.kick); !wait.Sleep(ctx, minRetry) {
 			return ctx.Err()
 		}
 	}
@@ -144,7 +145,7 @@ func (g guestVolumes) awaitConnection(ctx context.Context, d *volumes.GuestDisk,
 		if err != nil && !transient(err) || err == nil && info.Made() {
 			return info, err
 		}
-		if !sleep(ctx, pause) {
+		if !wait.Sleep(ctx, pause) {
 			return nil, structs.Errorf(structs.KindTimeout, "the Block Storage service has not connected volume %s: %w",
 				d.VolumeID, cmp.Or(err, ctx.Err()))
 		}

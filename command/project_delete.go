@@ -15,6 +15,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // A purge gives up when nothing has gone for purgeStall while hosts are deleting, and else for purgeRefusal.
@@ -150,7 +151,8 @@ func (q *request) purge(ctx context.Context, project string, skipped []api.Regio
 	progress := startProgress(q.Err, q.Terminal)
 	defer progress.Stop()
 	before, changed := -1, time.Now()
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	backoff := wait.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
+	for {
 		left, err := q.connection.native.PurgeProject(ctx, project, api.InventoryOptions{})
 		if err != nil {
 			return err
@@ -173,9 +175,7 @@ func (q *request) purge(ctx context.Context, project string, skipped []api.Regio
 				indent(strings.Join(obstacles(left), "\n")))
 		}
 		progress.Say("purging: %d left", count)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx) {
 			progress.Note("The purge has stopped. The same command continues it.")
 			return ctx.Err()
 		}

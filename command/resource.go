@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
+
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // resource describes one kind of thing in an OpenStack API. With it, the functions of
@@ -182,7 +184,8 @@ func (q *request) await(ctx context.Context, r *resource, in *service, id, doing
 	done func(record) (bool, error)) (record, error) {
 	p := startProgress(q.Err, q.Terminal)
 	defer p.Stop()
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, lookWithout) {
+	backoff := wait.Backoff{Min: 20 * time.Millisecond, Max: lookWithout}
+	for {
 		item, err := r.get(ctx, in, id)
 		if err == nil || gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
 			p.Say("%s: %s", doing, cmp.Or(item.text("status"), "gone"))
@@ -195,9 +198,7 @@ func (q *request) await(ctx context.Context, r *resource, in *service, id, doing
 		} else if ctx.Err() == nil {
 			return nil, err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx) {
 			p.Note("No longer waiting; the work goes on. `kilonova %s status %s` shows its state.", r.word, id)
 			return nil, ctx.Err()
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -93,7 +94,7 @@ func (m *machine) serve(a *agent, tags gossip.Tags) (err error) {
 
 func (a *agent) join(addr string) {
 	for {
-		if _, err := a.gossip.Join([]string{addr}); err == nil || !sleep(a.ctx, 2*time.Second) {
+		if _, err := a.gossip.Join([]string{addr}); err == nil || !wait.Sleep(a.ctx, 2*time.Second) {
 			return
 		}
 	}

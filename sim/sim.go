@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"
 	"github.com/kilonova-cloud/kilonova/sim/simnet"
@@ -177,16 +178,7 @@ func (w *world) close() {
 }
 
 // sleep waits for d. It returns false if the run ends first.
-func (w *world) sleep(d time.Duration) bool { return sleep(w.ctx, d) }
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
-}
+func (w *world) sleep(d time.Duration) bool { return wait.Sleep(w.ctx, d) }
 
 // await calls check until it succeeds. After recoveryTimeout, its error violates the invariant.
 func (w *world) await(i invariant, check func() error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fanout"
 )
@@ -286,7 +287,8 @@ func (d *Driver) clearCurrent() {
 // backoff. If the driver refuses the configuration permanently, configure waits for a new one from
 // the method Configure instead. It returns false if ctx ends first.
 func (d *Driver) configure(ctx context.Context, l *live) bool {
-	for retry := minRetry; ; retry = min(2*retry, maxRetry) {
+	backoff := wait.Backoff{Min: minRetry, Max: maxRetry}
+	for {
 		if d.configured() {
 			return true // by a call of Configure
 		}
@@ -299,7 +301,7 @@ func (d *Driver) configure(ctx context.Context, l *live) bool {
 		}
 		d.logger.Error("driver refused its configuration", "error", err)
 		d.unhealthy(err)
-		timer := time.NewTimer(retry)
+		timer := time.NewTimer(backoff.Next())
 		retryNow := timer.C
 		d.mu.Lock()
 		changed := d.changed
@@ -324,7 +326,8 @@ func (d *Driver) configure(ctx context.Context, l *live) bool {
 // checkCapabilities waits until the driver returns valid capabilities, because the host cannot be
 // registered without them. It returns false if ctx ends first.
 func (d *Driver) checkCapabilities(ctx context.Context, client *driver.Client) bool {
-	for retry := minRetry; ; retry = min(2*retry, maxRetry) {
+	backoff := wait.Backoff{Min: minRetry, Max: maxRetry}
+	for {
 		_, err := d.capabilities(ctx, client)
 		if err == nil {
 			return true
@@ -332,13 +335,10 @@ func (d *Driver) checkCapabilities(ctx context.Context, client *driver.Client) b
 		if ctx.Err() != nil {
 			return false
 		}
+		retry := backoff.Next()
 		d.logger.Error("driver returned no valid capabilities, retrying", "in", retry, "error", err)
 		d.unhealthy(err)
-		timer := time.NewTimer(retry)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !wait.Sleep(ctx, retry) {
 			return false
 		}
 	}

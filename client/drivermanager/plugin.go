@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -119,7 +120,7 @@ func unavailable(ctx context.Context, name, reason string) error {
 // supervise keeps the plugin running until Shutdown.
 func (p *Plugin) supervise() {
 	defer close(p.done)
-	backoff := p.config.MinBackoff
+	backoff := wait.Backoff{Min: p.config.MinBackoff, Max: p.config.MaxBackoff}
 	for {
 		l, err := attachOrLaunch(p.ctx, p.nextConfig())
 		if p.ctx.Err() != nil {
@@ -136,27 +137,15 @@ func (p *Plugin) supervise() {
 			}
 			p.lose(l, err)
 			if time.Since(l.since) > stableAfter {
-				backoff = p.config.MinBackoff
+				backoff.Reset()
 			}
 		}
 		p.fail(err)
-		p.config.Logger.Error("driver plugin is down, restarting", "in", backoff, "error", forOperators(err))
-		if !p.pause(backoff) {
+		pause := backoff.Next()
+		p.config.Logger.Error("driver plugin is down, restarting", "in", pause, "error", forOperators(err))
+		if !wait.Sleep(p.ctx, pause) {
 			return
 		}
-		backoff = min(2*backoff, p.config.MaxBackoff)
-	}
-}
-
-// pause waits for d. It returns false if Shutdown is called first.
-func (p *Plugin) pause(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-p.ctx.Done():
-		return false
 	}
 }
 

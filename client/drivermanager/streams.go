@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -34,13 +35,15 @@ func follow[T any](ctx context.Context, d *Driver, s stream[T]) {
 			s.silent(reason)
 		}
 	}
-	for retry := minRetry; ; retry = min(2*retry, maxRetry) {
+	backoff := wait.Backoff{Min: minRetry, Max: maxRetry}
+	for {
 		values, ended := open(ctx, s.watch)
 		for open := true; open; {
 			select {
 			case v := <-values:
 				limit.stop()
-				retry, reason, reported = minRetry, nil, ""
+				backoff.Reset()
+				reason, reported = nil, ""
 				s.deliver(v)
 			case reason = <-ended:
 				open = false
@@ -56,6 +59,7 @@ func follow[T any](ctx context.Context, d *Driver, s stream[T]) {
 			reason = driver.Errorf(driver.KindUnavailable, "the driver closed its stream of %s", s.name)
 		}
 		d.setLastError(reason)
+		retry := backoff.Next()
 		d.logger.Warn("driver stream ended, reopening", "stream", s.name, "in", retry, "error", reason)
 		limit.start()
 		reportSilence()

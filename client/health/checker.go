@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -182,7 +183,7 @@ func (c *Checker) run(ctx context.Context, m *monitor, r *result, check networks
 		limit := min(check.Interval, maxTakeover)
 		pause = limit/2 + rand.N(limit/2+1)
 	}
-	for sleep(ctx, pause) {
+	for wait.Sleep(ctx, pause) {
 		began := time.Now()
 		limited, cancel := context.WithTimeout(ctx, check.Timeout)
 		failure, err := c.probe(limited, m.Target, check)
@@ -242,7 +243,7 @@ func (c *Checker) review(m *monitor) {
 
 // report sends reports until none is due.
 func (c *Checker) report() {
-	for sleep(c.ctx, gather) {
+	for wait.Sleep(c.ctx, gather) {
 		reports := c.takeReports()
 		if len(reports) == 0 {
 			return
@@ -268,13 +269,4 @@ func (c *Checker) takeReports() (reports []commands.HealthReport) {
 	clear(c.changed)
 	c.reporting = len(reports) > 0
 	return reports
-}
-
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

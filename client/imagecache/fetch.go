@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
@@ -110,8 +110,9 @@ func (d *download) resume(ctx context.Context) error {
 // downloadAll reads streams until the file is complete. It fails after Config.Attempts consecutive
 // streams without data.
 func (d *download) downloadAll(ctx context.Context, res *reservation) error {
-	failures, pause := 0, d.cache.cfg.Backoff
-	wait := pause // delay while the source is busy
+	failures := 0
+	backoff := wait.Backoff{Min: d.cache.cfg.Backoff, Max: time.Minute}
+	busy := d.cache.whileBusy()
 	for d.have < d.img.Size {
 		before := d.have
 		err := d.stream(ctx, res)
@@ -119,10 +120,9 @@ func (d *download) downloadAll(ctx context.Context, res *reservation) error {
 			continue
 		}
 		if ctx.Err() == nil && errors.Is(err, ErrBusy) {
-			if !sleep(ctx, wait/2+rand.N(wait)) { // random, because many hosts may wait for the same source
+			if !busy.Sleep(ctx) {
 				return ctx.Err()
 			}
-			wait = min(2*wait, 10*d.cache.cfg.Backoff)
 			continue
 		}
 		var disk *diskFailure
@@ -130,7 +130,8 @@ func (d *download) downloadAll(ctx context.Context, res *reservation) error {
 			return err
 		}
 		if d.have > before {
-			failures, pause = 0, d.cache.cfg.Backoff
+			failures = 0
+			backoff.Reset()
 		}
 		if failures++; failures >= d.cache.cfg.Attempts {
 			return structs.Errorf(structs.KindUnavailable,
@@ -139,24 +140,16 @@ func (d *download) downloadAll(ctx context.Context, res *reservation) error {
 		}
 		d.cache.log.Warn("image fetch interrupted, retrying", "image", d.img.ID, "have", d.have, "of", d.img.Size,
 			"error", err)
-		if !sleep(ctx, pause) {
+		if !backoff.Sleep(ctx) {
 			return ctx.Err()
 		}
-		pause *= 2
 	}
 	return nil
 }
 
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+// whileBusy returns the pauses between requests to a source that is busy.
+func (c *Cache) whileBusy() wait.Backoff {
+	return wait.Backoff{Min: c.cfg.Backoff, Max: 10 * c.cfg.Backoff}
 }
 
 // retriable reports whether another attempt may succeed.

@@ -71,9 +71,10 @@ func (c *Cache) restore(ctx context.Context, path string, img Image, known bool)
 // sizeAtSource returns the size of an image from a server. Other hosts are not used, because their
 // data is checked against a known size.
 func (c *Cache) sizeAtSource(ctx context.Context, sha string) (int64, error) {
-	for wait := c.cfg.Backoff; ; wait = min(2*wait, 10*c.cfg.Backoff) {
+	backoff := c.whileBusy()
+	for {
 		stream, err := c.cfg.Fetch(ctx, FetchRequest{SHA512: sha, ServersOnly: true})
-		if errors.Is(err, ErrBusy) && sleep(ctx, wait) {
+		if errors.Is(err, ErrBusy) && backoff.Sleep(ctx) {
 			continue
 		}
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -169,7 +170,8 @@ func (s *Switches) Apply(view *networks.HostView) {
 // shutLostPorts shuts the ports that guests have and the view lacks, which the host has lost before this
 // agent started. It tries until the driver has answered.
 func (s *Switches) shutLostPorts() {
-	for pause := firstRetry; ; pause = min(2*pause, retryInterval) {
+	backoff := wait.Backoff{Min: firstRetry, Max: retryInterval}
+	for {
 		guests, err := s.driver.List(s.ctx)
 		for _, guest := range guests {
 			if len(guest.Devices) == 0 { // a list may leave them out
@@ -193,9 +195,7 @@ func (s *Switches) shutLostPorts() {
 		if err == nil {
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-s.ctx.Done():
+		if !backoff.Sleep(s.ctx) {
 			return
 		}
 	}
@@ -230,7 +230,8 @@ func (s *Switches) outdate(key switchPortKey, p *switchPort) {
 // update calls the driver until it has the newest settings of a port. Each port has at most one, so that
 // older settings never follow newer ones.
 func (s *Switches) update(key switchPortKey, p *switchPort) {
-	for pause := firstRetry; ; pause = min(2*pause, retryInterval) {
+	backoff := wait.Backoff{Min: firstRetry, Max: retryInterval}
+	for {
 		select {
 		case s.calls <- struct{}{}:
 		case <-s.ctx.Done():
@@ -245,7 +246,7 @@ func (s *Switches) update(key switchPortKey, p *switchPort) {
 		}
 		select {
 		case <-wake:
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		case <-s.ctx.Done():
 			return
 		}

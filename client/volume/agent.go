@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -290,7 +291,8 @@ const (
 
 // work makes passes over a volume until its newest assignment is fulfilled.
 func (a *Agent) work(id structs.VolumeID, e *entry) {
-	pause, logged := minPause, ""
+	backoff := wait.Backoff{Min: minPause, Max: maxPause}
+	logged := ""
 	for failed := false; a.hasWork(id, e, failed); {
 		err := a.connect(a.ctx, e)
 		a.runHold(e)
@@ -302,8 +304,7 @@ func (a *Agent) work(id structs.VolumeID, e *entry) {
 			logged = err.Error()
 			a.cfg.Logger.Warn("cannot connect, disconnect or remove a volume, retrying", "volume_id", id, "error", err)
 		}
-		a.pause(a.ctx, pause)
-		pause = min(2*pause, maxPause)
+		backoff.Sleep(a.ctx)
 	}
 }
 
@@ -315,16 +316,6 @@ func (a *Agent) hasWork(id structs.VolumeID, e *entry, failed bool) bool {
 	e.dirty = false
 	a.prune(id)
 	return e.working
-}
-
-// pause waits for d, or until ctx ends.
-func (a *Agent) pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 // current returns the newest assignment of a volume, which may be nil, and whether its job or

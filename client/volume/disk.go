@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -106,7 +107,8 @@ func (a *Agent) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume,
 	if err != nil {
 		return nil, err
 	}
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	backoff := wait.Backoff{Min: minPause, Max: maxPause}
+	for {
 		e, err := a.await(ctx, d)
 		if err != nil {
 			return nil, err
@@ -115,7 +117,7 @@ func (a *Agent) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume,
 		if !structs.IsKind(err, structs.KindConflict) { // a conflict means that a newer layout is on its way
 			return disk, err
 		}
-		a.pause(ctx, pause)
+		backoff.Sleep(ctx)
 	}
 }
 

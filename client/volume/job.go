@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -111,7 +112,8 @@ var retryable = []structs.Kind{structs.KindUnavailable, structs.KindTimeout, str
 // retryJob makes attempts at a job, each with the newest layout. It writes a result to o.
 func (a *Agent) retryJob(ctx context.Context, e *entry, o *volumes.Outcome) error {
 	var firstFailure time.Time
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	backoff := wait.Backoff{Min: minPause, Max: maxPause}
+	for {
 		as, _ := a.current(e)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -125,7 +127,7 @@ func (a *Agent) retryJob(ctx context.Context, e *entry, o *volumes.Outcome) erro
 		} else if time.Since(firstFailure) > retryFor {
 			return err
 		}
-		a.pause(ctx, pause)
+		backoff.Sleep(ctx)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -146,9 +147,9 @@ func first(rules []*rule, method, instance string) *rule {
 // do runs a call under the script. effect holds d.mu and has its effect at once: it must not wait.
 func (d *Driver) do(ctx context.Context, method, instance string, effect func() error) error {
 	s := d.script.Load()
-	if wait := s.latency[method]; wait > 0 {
-		if err := d.sleep(ctx, wait); err != nil {
-			return err
+	if delay := s.latency[method]; delay > 0 {
+		if !wait.Sleep(ctx, delay) {
+			return ctx.Err()
 		}
 	}
 	if err := ctx.Err(); err != nil {
@@ -183,17 +184,6 @@ func (d *Driver) locked(effect func() error) error {
 		return driver.Errorf(driver.KindUnavailable, "the host has no power")
 	}
 	return effect()
-}
-
-func (d *Driver) sleep(ctx context.Context, wait time.Duration) error {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // crash writes down that the rule has fired, so that the next process does not die of it again, and

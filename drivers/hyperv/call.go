@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -150,8 +151,8 @@ func whileBusy(ctx context.Context, f func() error) error {
 		if !errors.Is(err, driver.ErrConflict) || attempt == busyAttempts {
 			return err
 		}
-		if err := sleep(ctx, 100*time.Millisecond<<attempt); err != nil {
-			return err
+		if !wait.Sleep(ctx, 100*time.Millisecond<<attempt) {
+			return ctx.Err()
 		}
 	}
 }
@@ -233,21 +234,5 @@ func (h *host) terminate(ctx context.Context, j job) {
 
 // poll calls done until it returns true or an error: first quickly, and then four times a second.
 func poll(ctx context.Context, done func() (bool, error)) error {
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
-		if ok, err := done(); ok || err != nil {
-			return err
-		}
-		if err := sleep(ctx, pause); err != nil {
-			return err
-		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wait.Poll(ctx, wait.Backoff{Min: 5 * time.Millisecond, Max: 250 * time.Millisecond}, done)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -108,13 +109,14 @@ func (h *host) compare(ctx context.Context) error {
 // watchGuests compares after each event of WMI. An event only says that something has changed: it may be
 // late, stand for several, or be lost with its subscription.
 func (h *host) watchGuests() {
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, compareEvery) {
+	backoff := wait.Backoff{Min: 50 * time.Millisecond, Max: compareEvery}
+	for {
 		began := time.Now()
 		err := h.watch()
 		if time.Since(began) > compareEvery {
-			pause = 50 * time.Millisecond
+			backoff.Reset()
 		}
-		if sleep(h.ctx, pause) != nil {
+		if !backoff.Sleep(h.ctx) {
 			return
 		}
 		h.log.Debug("subscribing to the events of Hyper-V again", "error", err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -45,7 +46,7 @@ func (d *Driver) Fingerprint(ctx context.Context) (<-chan *driver.Fingerprint, e
 func (h *host) reportHost() {
 	for last := (&driver.Fingerprint{}); ; {
 		f := h.fingerprint(h.ctx, last)
-		if !f.Healthy && sleep(h.ctx, 100*time.Millisecond) == nil { // one lost answer must not take the host out
+		if !f.Healthy && wait.Sleep(h.ctx, 100*time.Millisecond) { // one lost answer must not take the host out
 			f = h.fingerprint(h.ctx, last)
 		}
 		if h.ctx.Err() != nil {
@@ -58,7 +59,7 @@ func (h *host) reportHost() {
 			h.fingerprints.Publish(f)
 			h.facts.mu.Unlock()
 		}
-		if sleep(h.ctx, fingerprintEvery) != nil {
+		if !wait.Sleep(h.ctx, fingerprintEvery) {
 			return
 		}
 	}

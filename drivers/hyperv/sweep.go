@@ -10,13 +10,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // sweep removes what interrupted calls have left and what no guest needs: soon after the start, and each hour.
 func (h *host) sweep() {
 	var planned, moving lastUse
-	for pause := time.Minute; sleep(h.ctx, pause) == nil; pause = time.Hour {
+	for pause := time.Minute; wait.Sleep(h.ctx, pause); pause = time.Hour {
 		err := errors.Join(h.tidyGuests(h.ctx, &moving, time.Hour), h.pruneParents(h.ctx, keepUnused),
 			h.prunePlanned(h.ctx, &planned, keepUnused), h.logOut(h.ctx))
 		if err != nil && h.ctx.Err() == nil {

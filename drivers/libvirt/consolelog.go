@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 // older half goes. Where virtlogd writes the logs it rotates them itself, at 2 MiB by default, and
 // nothing is left to do here.
 func (h *host) boundConsoleLogs() {
-	for h.sleep(boundEvery) {
+	for wait.Sleep(h.ctx, boundEvery) {
 		logs, err := filepath.Glob(filepath.Join(h.cfg.InstancesDir, "*", "console.log"))
 		if err != nil {
 			h.log.Error("console logs cannot be listed", "error", err)

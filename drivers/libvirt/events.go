@@ -8,6 +8,7 @@ import (
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -30,7 +31,7 @@ func (h *host) watchEvents() {
 		}
 		h.log.Debug("not watching libvirtd's events", "error", err)
 		h.askFingerprint()
-		if !h.sleep(reconnectEvery) {
+		if !wait.Sleep(h.ctx, reconnectEvery) {
 			return
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 )
@@ -264,7 +265,7 @@ func (d credentialFiles) remove(id string) error { return records(d).remove(id) 
 // the background, so that no build depends on an agent.
 func (h *host) injectCredentials(locks *fencing.Locks) {
 	var busy sync.Map // by instance: a slow agent must not delay other guests
-	for h.sleep(injectEvery) {
+	for wait.Sleep(h.ctx, injectEvery) {
 		files, _ := os.ReadDir(string(h.credentials)) // missing until a guest needs it
 		for _, file := range files {
 			id := file.Name()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -43,7 +44,7 @@ func (h *host) sendFile(ctx context.Context, g *guest, f driver.File) error {
 		"input-data": append([]byte{}, f.Contents...)}, &process); err != nil {
 		return err
 	}
-	for h.sleep(50 * time.Millisecond) {
+	for wait.Sleep(h.ctx, 50*time.Millisecond) {
 		status := struct {
 			Exited   bool
 			ExitCode int

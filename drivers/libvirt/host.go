@@ -165,34 +165,6 @@ func (h *host) background(f func()) bool {
 	return true
 }
 
-// poll calls done at an interval until it returns true or an error, or ctx ends.
-func poll(ctx context.Context, every time.Duration, done func() (bool, error)) error {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
-		if ok, err := done(); ok || err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// sleep waits, and reports false when the host is being stopped.
-func (h *host) sleep(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-h.ctx.Done():
-		return false
-	}
-}
-
 // askFingerprint has reportHost look again soon.
 func (h *host) askFingerprint() {
 	select {

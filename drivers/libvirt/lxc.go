@@ -16,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -156,7 +157,7 @@ func (h *host) attach(ctx context.Context, id string) error {
 // serveContainers keeps every running container attached, until the host stops.
 func (h *host) serveContainers() {
 	defer h.detachAll()
-	for more := true; more; more = h.sleep(attachEvery) {
+	for more := true; more; more = wait.Sleep(h.ctx, attachEvery) {
 		for _, id := range h.unattached() {
 			if err := h.attach(h.ctx, id); err != nil && h.ctx.Err() == nil {
 				h.log.Warn("container not connected, retrying", "instance_id", id, "error", err)

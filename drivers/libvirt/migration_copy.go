@@ -13,6 +13,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -24,7 +25,7 @@ func (h *host) flatten(t *transfer, g *guest, k *handshake) error {
 		return nil
 	}
 	what, target, begun := describe("copy the base image into the disk of", g.id), g.disks[i].target, false
-	return poll(h.ctx, transferPoll, func() (bool, error) {
+	return wait.Poll(h.ctx, wait.Every(transferPoll), func() (bool, error) {
 		now, err := h.mustFind(h.ctx, g.id)
 		if err != nil || now.disks[i].base == nil {
 			return true, err

@@ -13,6 +13,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -183,7 +184,7 @@ func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) er
 // awaitArrival returns the instance's guest once no migration brings it here any more; nil if it has
 // not come. The guest is never ended meanwhile: the source may give up its own at any moment.
 func (h *host) awaitArrival(ctx context.Context, id string) (g *guest, err error) {
-	err = poll(ctx, transferPoll, func() (bool, error) {
+	err = wait.Poll(ctx, wait.Every(transferPoll), func() (bool, error) {
 		if g, err = h.find(ctx, id); err != nil || g == nil {
 			return true, err
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -21,7 +22,7 @@ const (
 // sweepMigrations ends the live migrations that no call has ended, as after the loss of an agent. It
 // also has unused iSCSI volumes disconnected.
 func (h *host) sweepMigrations() {
-	for h.sleep(sweepEvery) {
+	for wait.Sleep(h.ctx, sweepEvery) {
 		h.sweep(time.Now().Add(-abandonedAfter))
 		for _, use := range h.initiator.Uses("") {
 			id, _, _ := strings.Cut(use, "_")

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/qmp"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -177,7 +178,7 @@ func (h *host) admitVolumeFile(ctx context.Context, path, format string, readOnl
 func (h *host) awaitExport(ctx context.Context, disk *libvirtxml.DomainDisk, least int64) (size int64, err error) {
 	export, _ := nbd.ExportOf(disk)
 	deadline := time.Now().Add(time.Duration(h.cfg.CallTimeout))
-	err = poll(ctx, serverPoll, func() (bool, error) {
+	err = wait.Poll(ctx, wait.Every(serverPoll), func() (bool, error) {
 		var err error
 		if size, err = export.Size(ctx); err == nil && size < least {
 			err = fmt.Errorf("its export has %d bytes, not %d", size, least)
@@ -263,7 +264,7 @@ func (h *host) awaitRelease(ctx context.Context, g *guest, disk *libvirtxml.Doma
 	id, deadline := domain.VolumeID(disk), time.Now().Add(unplugWithin)
 	var asked time.Time
 	var refusal error // it counts only if the disk is still there afterwards
-	return poll(ctx, detachPoll, func() (bool, error) {
+	return wait.Poll(ctx, wait.Every(detachPoll), func() (bool, error) {
 		now, err := h.mustFind(ctx, g.id)
 		if err != nil || now.volume(id) == nil {
 			return true, err
@@ -366,7 +367,7 @@ func (h *host) growDisk(ctx context.Context, g *guest, disk *libvirtxml.DomainDi
 	// QEMU learns the size of an export when it connects, and connects only for a request. Without a
 	// reconnect delay, the first request just begins the attempt.
 	deadline := time.Now().Add(time.Duration(h.cfg.CallTimeout))
-	return poll(ctx, serverPoll, func() (bool, error) {
+	return wait.Poll(ctx, wait.Every(serverPoll), func() (bool, error) {
 		if onNBD {
 			if err := monitor.Read(storage); err != nil {
 				return false, err

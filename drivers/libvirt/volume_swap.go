@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/blockcopy"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -45,7 +46,7 @@ func (d *Driver) SwapVolume(ctx context.Context, req *driver.SwapVolumeRequest) 
 	}
 	defer h.protectVolumes(ctx, g.id) // QEMU opens the new place without a reconnect delay
 	move := &blockcopy.Move{Domain: g.domain, To: to}
-	err = poll(ctx, serverPoll, func() (bool, error) {
+	err = wait.Poll(ctx, wait.Every(serverPoll), func() (bool, error) {
 		disk, err := h.attachedDisk(ctx, g.id, v.ID)
 		if err != nil {
 			return false, err
@@ -117,7 +118,7 @@ func (h *host) endPivot(ctx context.Context, g *guest, volumeID string) error {
 // awaitDefinition waits for the end of a pivot, and makes its result durable.
 func (h *host) awaitDefinition(ctx context.Context, g *guest, volumeID string) error {
 	var disk *libvirtxml.DomainDisk
-	err := poll(ctx, pivotPoll, func() (ended bool, err error) {
+	err := wait.Poll(ctx, wait.Every(pivotPoll), func() (ended bool, err error) {
 		disk, err = h.attachedDisk(ctx, g.id, volumeID)
 		return err == nil && (disk.Mirror == nil || disk.Mirror.Ready != "pivot"), err
 	})

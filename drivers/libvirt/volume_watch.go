@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 const (
@@ -59,7 +60,7 @@ func (b *backoff) allow(id string, now time.Time) bool {
 // watchVolumes calls tendVolumes for each pending guest, until that has nothing left to do.
 func (h *host) watchVolumes() {
 	var busy sync.Map // by instance: a QEMU that hangs must not delay other guests
-	for h.sleep(volumePoll) {
+	for wait.Sleep(h.ctx, volumePoll) {
 		for key := range h.watch.pending.Range {
 			id := key.(string)
 			if _, running := busy.LoadOrStore(id, true); running {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 )
 
@@ -14,8 +15,8 @@ const diskCheckInterval = 250 * time.Millisecond
 // when ctx ends. The server stays the leader unless a majority has good disks: a slow leader is
 // better than none.
 func (s *Server) resignOnBadDisk(ctx context.Context) {
-	for wait := diskCheckInterval; sleep(ctx, wait); {
-		wait = diskCheckInterval
+	for interval := diskCheckInterval; wait.Sleep(ctx, interval); {
+		interval = diskCheckInterval
 		term, cause := s.node.Term(), s.node.DiskFailure()
 		if cause == nil || !s.node.IsLeader() {
 			continue
@@ -25,7 +26,7 @@ func (s *Server) resignOnBadDisk(ctx context.Context) {
 			s.logger.Error("giving up the leadership because of the disk", "error", cause)
 			return
 		}
-		wait = time.Second
+		interval = time.Second
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // pause waits before a retry, for a random time that grows with each attempt up to 200 ms. It
@@ -14,19 +16,7 @@ func pause(ctx context.Context, attempt int) bool { return pauseAtLeast(ctx, att
 // pauseAtLeast is pause for a random time that is at least half of least.
 func pauseAtLeast(ctx context.Context, attempt int, least time.Duration) bool {
 	d := max(least, min(20*time.Millisecond<<min(attempt, 5), 200*time.Millisecond))
-	return sleep(ctx, d/2+rand.N(d/2+1))
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Sleep(ctx, d/2+rand.N(d/2+1))
 }
 
 // pausePerRetrier limits all retriers together to a few thousand attempts per second.

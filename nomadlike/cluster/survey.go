@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -55,7 +56,7 @@ func (s *Server) quickSurvey(ctx context.Context) []nomadlike.PeerStatus {
 // watchPeers keeps the parts of this server's health that depend on the others. Its calls also keep
 // the connections open that the servers need after an election.
 func (s *Server) watchPeers(ctx context.Context) {
-	for sleep(ctx, surveyInterval) {
+	for wait.Sleep(ctx, surveyInterval) {
 		all := s.quickSurvey(ctx)
 		good, bad, quorum := countDisks(all)
 		s.tooFewDisks.Store(bad > 0 && good < quorum)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -51,7 +52,7 @@ func Supervise(ctx context.Context, run func(context.Context)) {
 			return
 		}
 		Report(ctx, subject, err)
-		if !sleep(ctx, restartPause) {
+		if !wait.Sleep(ctx, restartPause) {
 			return
 		}
 		Report(ctx, subject, nil)
@@ -83,15 +84,5 @@ func Guard(ctx context.Context, work func() error) (err error) {
 func Report(ctx context.Context, subject string, err error) {
 	if r := recordOf(ctx); r != nil && ctx.Err() == nil {
 		r.report(subject, err)
-	}
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
@@ -76,7 +77,7 @@ func (l Loop) await(ctx context.Context, r *Round) {
 		case <-l.Wake:
 		case <-ctx.Done():
 		}
-	} else if sleep(ctx, l.Pace) {
+	} else if wait.Sleep(ctx, l.Pace) {
 		_ = r.read.WaitOr(ctx, l.Wake) // Run checks its own context
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -46,7 +47,7 @@ func (f *Federation) follow(ctx context.Context, l duty.Lead) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		for began := time.Now(); ctx.Err() == nil && f.source() == source && time.Since(began) < compareAfter; {
-			sleep(ctx, repeatPause)
+			wait.Sleep(ctx, repeatPause)
 		}
 		return errRestart
 	})

@@ -156,14 +156,6 @@ func (f *Federation) repeat(ctx context.Context, what string, step func(context.
 		func(*duty.Round) error { return step(ctx) })
 }
 
-// sleep returns early if ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
 func now() structs.Time { return structs.TimeOf(time.Now()) }
 
 // CatchUp returns nil when this server's state has every change of identities that the authoritative region had

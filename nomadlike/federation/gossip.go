@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
@@ -32,7 +33,7 @@ func (f *Federation) keepGossip(ctx context.Context) error {
 	f.gossip.Store(g)
 	defer f.gossip.Store(nil)
 	tried := map[string]time.Time{}
-	for ; ctx.Err() == nil; sleep(ctx, repeatPause) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, repeatPause) {
 		st := f.core.Stale()
 		if federation = regions.GetFederation(st); federation == nil {
 			return nil

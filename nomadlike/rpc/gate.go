@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // Go has no priorities: it runs goroutines in the order in which they become ready, and looks at the
@@ -58,7 +60,7 @@ func (s *Server) PreferServers(electing func() bool) {
 // watch sets inDanger.
 func (g *gate) watch(electing func() bool) {
 	var until time.Time
-	for before := time.Now(); g.sleep(watchInterval); before = time.Now() {
+	for before := time.Now(); wait.Sleep(g.ctx, watchInterval); before = time.Now() {
 		if electing() || time.Since(before) > watchInterval+lateTimer {
 			until = time.Now().Add(settleTime)
 		}
@@ -84,7 +86,7 @@ func (g *gate) admit(processors int, waiting func() uint64) {
 			}
 			allowance -= cost
 		}
-		for allowance <= 0 && g.sleep(gateTick) {
+		for allowance <= 0 && wait.Sleep(g.ctx, gateTick) {
 			switch n := waiting(); {
 			case n > uint64(backlog*processors):
 				allowance++
@@ -134,15 +136,6 @@ func waitingGoroutines() func() uint64 {
 	return func() uint64 {
 		metrics.Read(sample)
 		return sample[0].Value.Uint64()
-	}
-}
-
-func (g *gate) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-g.ctx.Done():
-		return false
 	}
 }
 

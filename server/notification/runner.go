@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -245,7 +245,8 @@ func (w *worker) deliver(ctx context.Context, list []Notification) bool {
 // deliverWithRetry delivers one notification. It retries until the sink accepts it or refuses it
 // for good, and returns false if ctx ends first.
 func (w *worker) deliverWithRetry(ctx context.Context, n *Notification) bool {
-	for attempt := 0; ; attempt++ {
+	backoff := wait.Backoff{Min: w.cfg.FirstRetry, Max: w.cfg.LastRetry}
+	for {
 		err := duty.Do(ctx, "sink "+w.route.Sink.Name(), func() error { return w.route.Sink.Deliver(ctx, n) })
 		switch {
 		case err == nil:
@@ -260,22 +261,8 @@ func (w *worker) deliverWithRetry(ctx context.Context, n *Notification) bool {
 			return true
 		}
 		w.failed.Add(1)
-		if !w.backoff(ctx, attempt) {
+		if !backoff.Sleep(ctx) {
 			return false
 		}
-	}
-}
-
-// backoff waits before the next attempt. The delay doubles with each failure; the random part
-// spreads the retries of sinks that failed together. It returns false if ctx ended.
-func (w *worker) backoff(ctx context.Context, attempt int) bool {
-	d := min(w.cfg.FirstRetry<<min(attempt, 20), w.cfg.LastRetry)
-	t := time.NewTimer(d/2 + rand.N(d/2+1))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

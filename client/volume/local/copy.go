@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -74,8 +75,8 @@ func (v *vol) awaitOldEngine(ctx context.Context) error {
 			return nil
 		}
 		v.frontWorker.wake()
-		if err := sleep(ctx, 10*time.Millisecond); err != nil {
-			return err
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
 }

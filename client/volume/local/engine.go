@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -268,8 +269,8 @@ func (v *vol) closeExports(ctx context.Context) error {
 		if !remain {
 			return nil
 		}
-		if err := sleep(ctx, 2*time.Millisecond); err != nil {
-			return err
+		if !wait.Sleep(ctx, 2*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
 }

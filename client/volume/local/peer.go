@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -283,7 +284,7 @@ func (v *vol) askRepeatedly(ctx context.Context, l *volumes.Layout, host structs
 			err = answer.Endpoint.check(ctx)
 		}
 		retry := structs.IsKind(volume.Classify(err), structs.KindUnavailable) && !errors.Is(err, errEngineHasCopy)
-		if !retry || sleep(ctx, v.store.cfg.CopyTimeout/20) != nil {
+		if !retry || !wait.Sleep(ctx, v.store.cfg.CopyTimeout/20) {
 			return answer, err
 		}
 	}

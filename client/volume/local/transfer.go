@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -240,7 +241,8 @@ func (d *download) pace(ctx context.Context, f *os.File, length int64) error {
 		return nil
 	}
 	due := d.began.Add(time.Duration(float64(d.received) / float64(d.rate) * float64(time.Second)))
-	return sleep(ctx, time.Until(due))
+	wait.Sleep(ctx, time.Until(due))
+	return ctx.Err()
 }
 
 // pull makes this host's copy, which is stale or new, equal to the present data of another one. With

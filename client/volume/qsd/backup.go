@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -64,7 +65,8 @@ func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Nod
 
 // awaitBackup waits for the end of the backup, and returns nil if the daemon has none.
 func (d Daemon) awaitBackup(ctx context.Context) (*jobInfo, error) {
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+	backoff := wait.Backoff{Min: 5 * time.Millisecond, Max: 250 * time.Millisecond}
+	for {
 		var jobs []jobInfo
 		if err := d.Call(ctx, "query-jobs", nil, &jobs); err != nil {
 			return nil, err
@@ -76,7 +78,7 @@ func (d Daemon) awaitBackup(ctx context.Context) (*jobInfo, error) {
 		if jobs[i].Status == "concluded" {
 			return &jobs[i], nil
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff.Next())
 	}
 }
 

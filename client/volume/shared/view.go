@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -89,7 +90,7 @@ func (s *Store) closeView(v view) {
 // sweepView removes a view in the background.
 func (s *Store) sweepView(v view) {
 	s.spawn(func() {
-		for err := s.removeView(v); err != nil && sleep(s.ctx, repairTimeout); err = s.removeView(v) {
+		for err := s.removeView(v); err != nil && wait.Sleep(s.ctx, repairTimeout); err = s.removeView(v) {
 			s.cfg.Logger.Warn("cannot remove a temporary snapshot, retrying", "volume_id", v.volume, "error", err)
 		}
 	})

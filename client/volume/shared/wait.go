@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -32,16 +33,6 @@ func (l *locks) lock(ctx context.Context, id structs.VolumeID) (unlock func(), e
 	}
 }
 
-// sleep waits for d, and reports whether ctx has lasted that long.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // Await calls done at intervals until it returns true or an error. It returns false and no error if
 // that has not happened within limit.
 func Await(ctx context.Context, limit, interval time.Duration, done func() (bool, error)) (bool, error) {
@@ -49,7 +40,7 @@ func Await(ctx context.Context, limit, interval time.Duration, done func() (bool
 		if ok, err := done(); ok || err != nil || time.Since(began) >= limit {
 			return ok, err
 		}
-		if !sleep(ctx, interval) {
+		if !wait.Sleep(ctx, interval) {
 			return false, ctx.Err()
 		}
 	}

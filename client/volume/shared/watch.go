@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -42,7 +43,7 @@ func (s *Store) stillWatched(id structs.VolumeID) *connection {
 
 func (s *Store) runWatcher(id structs.VolumeID) {
 	polled, logged := time.Now(), ""
-	for pause := aliveInterval; sleep(s.ctx, pause); {
+	for pause := aliveInterval; wait.Sleep(s.ctx, pause); {
 		c := s.stillWatched(id)
 		if c == nil {
 			return

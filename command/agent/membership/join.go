@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -45,7 +46,8 @@ func Join(ctx context.Context, cfg Config, t *Token, hosts []admission.Host) err
 	}
 	req := &joinRequest{TokenID: t.ID, Secret: t.Secret, Region: cfg.Region, Server: cfg.Server, Hosts: hosts, CSR: csr}
 	var last error
-	for pause := time.Second; ; pause = min(2*pause, 30*time.Second) {
+	backoff := wait.Backoff{Min: time.Second, Max: 30 * time.Second}
+	for {
 		for _, addr := range t.Servers {
 			resp, err := rpc.Join[joinResponse](ctx, addr, t.Pin, req)
 			if err == nil {
@@ -60,9 +62,7 @@ func Join(ctx context.Context, cfg Config, t *Token, hosts []admission.Host) err
 				last = err
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx) {
 			return fmt.Errorf("no server answers (want its port for RPC open to this machine): %w", last)
 		}
 	}

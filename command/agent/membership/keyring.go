@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -127,7 +128,7 @@ func (m *Member) rpcRotate(ctx context.Context, _ *structs.Ack) (*rotateResponse
 	}
 	old, fresh, resp := m.keyring(), [][]byte{newKey()}, &rotateResponse{}
 	for i, keys := range [][][]byte{slices.Concat(old.Keys, fresh), slices.Concat(fresh, old.Keys), fresh} {
-		if i > 0 && !sleep(ctx, time.Second/2, nil) { // for packets that are on their way
+		if i > 0 && !wait.Sleep(ctx, time.Second/2) { // for packets that are on their way
 			return nil, structs.Errorf(structs.KindTimeout, "the rotation was interrupted: repeat it")
 		}
 		var err error

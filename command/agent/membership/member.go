@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -143,7 +144,7 @@ func (m *Member) period() time.Duration {
 // Poll makes the periodic calls of Run over another pool until ctx ends. It is for a simulated host that
 // shares the files of m, so that servers have the same load as with an agent of its own.
 func (m *Member) Poll(ctx context.Context, pool *rpc.Pool) {
-	for sleep(ctx, m.period(), nil) {
+	for wait.Sleep(ctx, m.period()) {
 		if servers := pool.Rank(m.Servers()); len(servers) > 0 {
 			if resp, err := call[syncResponse](ctx, pool, servers[0], "Member.Sync", &syncRequest{
 				Expires: m.expiry.expires(CertRPC)}); err == nil {
@@ -157,29 +158,25 @@ func (m *Member) Poll(ctx context.Context, pool *rpc.Pool) {
 func (m *Member) Run(ctx context.Context) {
 	for logged := ""; ; {
 		err := errors.Join(m.renewSelf(), m.sync(ctx))
-		wait := m.period() - syncPause
+		pause := m.period() - syncPause
 		switch {
 		case err == nil:
 			logged = ""
 		case errors.Is(err, errNoAnswer):
-			wait = 0
+			pause = 0
 		case err.Error() != logged:
 			logged = err.Error()
 			m.cfg.Logger.Warn("cannot update certificate, gossip keys or servers, retrying", "error", err)
 		}
 		m.expiry.warn(m.cfg.Logger, time.Now())
-		if !sleep(ctx, syncPause, nil) || !sleep(ctx, wait, m.wake) {
+		if !wait.Sleep(ctx, syncPause) {
+			return
+		}
+		select {
+		case <-time.After(pause):
+		case <-m.wake:
+		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-// sleep waits for d or for wake, which may be nil. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	select {
-	case <-time.After(d):
-	case <-wake:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 const (
@@ -58,11 +58,7 @@ func (p *prober) ready() bool {
 
 // pause waits between two polls, and reports whether the step has time left.
 func (p *prober) pause() bool {
-	select {
-	case <-time.After(pollInterval):
-	case <-p.ctx.Done():
-	}
-	return p.ctx.Err() == nil
+	return wait.Sleep(p.ctx, pollInterval)
 }
 
 func (p *prober) queryIn(namespace wmi.Namespace, wql string) []wmi.Object {

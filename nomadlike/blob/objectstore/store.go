@@ -24,6 +24,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
@@ -106,7 +107,7 @@ func (s *Store) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	every := func(interval time.Duration, what string, work func(context.Context) error) {
 		wg.Go(func() {
-			sleep(ctx, interval)
+			wait.Sleep(ctx, interval)
 			duty.Loop{Subject: what, Retry: interval}.Run(ctx, func(r *duty.Round) error {
 				err := work(ctx)
 				r.After(interval)
@@ -123,17 +124,6 @@ func (s *Store) Run(ctx context.Context) {
 		every(min(s.cfg.Verify, verifyDelay), "verification of objects", s.verifyIfDue)
 	}
 	wg.Wait()
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // progress is the result of the last repair among these voters.

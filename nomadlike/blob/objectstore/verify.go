@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
@@ -33,7 +34,7 @@ func (s *Store) verifyIfDue(ctx context.Context) error {
 	}
 	for _, p := range all {
 		_ = s.check(p, func(data []byte) error { // the keeper is told of each failure
-			sleep(ctx, transferTime(int64(max(len(data), blockSize)), verifyRate))
+			wait.Sleep(ctx, transferTime(int64(max(len(data), blockSize)), verifyRate))
 			return ctx.Err()
 		})
 		if ctx.Err() != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -199,12 +200,12 @@ func (w *Worker) begin(ctx context.Context, core Core, s subject, c steps.Claim,
 		err := duty.Guard(ctx, func() error { return w.do(ctx, core, s, c) })
 		if err != nil && ctx.Err() == nil {
 			w.opts.Logger.Debug("task not claimed", "kind", s.kind, "subject", s.id, "error", err)
-			wait := w.opts.Lease / 5
+			pause := w.opts.Lease / 5
 			if structs.IsKind(err, structs.KindConflict) {
 				// Another server was faster. Its claim will soon be in this server's state.
-				wait = w.opts.Lease / 100
+				pause = w.opts.Lease / 100
 			}
-			pause(ctx, wait)
+			wait.Sleep(ctx, pause)
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -270,7 +271,7 @@ func retryable(k structs.Kind) bool {
 // if the renewals have failed for most of the lease.
 func (w *Worker) renewClaim(ctx context.Context, core Core, t *tasks.Task, renewed time.Time) {
 	c := steps.Claim{ServerID: t.ServerID, Step: t.Step, Attempt: t.Attempt, Generation: t.Generation, Renew: true}
-	for pause(ctx, w.opts.Lease/4) {
+	for wait.Sleep(ctx, w.opts.Lease/4) {
 		sent := time.Now()
 		call, cancel := context.WithDeadline(ctx, renewed.Add(w.opts.Lease))
 		_, err := tasks.Claim.Propose(call, core, &tasks.ClaimRequest{
@@ -295,22 +296,10 @@ func (w *Worker) report(ctx context.Context, core Core, req *tasks.ReportRequest
 			return
 		}
 		w.opts.Logger.Debug("outcome not committed, retrying", "kind", req.Kind, "subject", req.Subject, "error", err)
-		if !pause(ctx, w.opts.Lease/10) {
+		if !wait.Sleep(ctx, w.opts.Lease/10) {
 			return
 		}
 	}
 }
 
 func now() structs.Time { return structs.TimeOf(time.Now()) }
-
-// pause waits for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

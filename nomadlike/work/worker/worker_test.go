@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -103,7 +104,7 @@ func TestLongStepRunsOnce(t *testing.T) {
 			_, stop := c.run(id, func(ctx context.Context, task *tasks.Task) error {
 				calls.Add(1)
 				require.Equal(t, structs.ServerID("a"), task.ServerID, "want the server that received the request")
-				pause(ctx, 10*lease)
+				wait.Sleep(ctx, 10*lease)
 				return c.finish(t)(ctx, task)
 			})
 			defer stop()

@@ -80,6 +80,16 @@ func KindOf(err error) Kind {
 // IsKind reports whether err is not nil and has the kind k.
 func IsKind(err error, k Kind) bool { return err != nil && KindOf(err) == k }
 
+// Transient reports whether a repetition may succeed: the error is about the cluster or a race, and not about the
+// request.
+func Transient(err error) bool {
+	switch KindOf(err) {
+	case KindInternal, KindUnavailable, KindTimeout, KindNotLeader, KindBusy:
+		return err != nil
+	}
+	return IsChanged(err)
+}
+
 // Changedf returns the error of a write that is based on an older version of the object than the
 // state has. Use fsm.Retry to read the object again and repeat the write.
 func Changedf(format string, args ...any) *Error {

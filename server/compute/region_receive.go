@@ -29,8 +29,7 @@ type Room struct {
 
 // isRefusal reports whether a repetition of the request would fail, too.
 func isRefusal(err error) bool {
-	return err != nil && !slices.Contains([]structs.Kind{structs.KindInternal, structs.KindUnavailable,
-		structs.KindTimeout, structs.KindNotLeader, structs.KindBusy}, structs.KindOf(err))
+	return err != nil && !structs.Transient(err)
 }
 
 // noRoom turns a refusal into the reason of a Room, and returns other errors.

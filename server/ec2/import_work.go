@@ -124,11 +124,11 @@ func (o *Options) advanceImports(ctx context.Context) {
 
 // mayPass reports whether an error is of the cluster and not of the request.
 func mayPass(err error) bool {
-	switch structs.KindOf(err) {
-	case structs.KindUnavailable, structs.KindTimeout, structs.KindNotLeader, structs.KindBusy:
-		return true
+	// An import has no limit of attempts, so a panic or unreadable data must end it.
+	if structs.IsKind(err, structs.KindInternal) {
+		return errors.Is(err, context.Canceled)
 	}
-	return structs.IsChanged(err) || errors.Is(err, context.Canceled)
+	return structs.Transient(err) || errors.Is(err, context.Canceled)
 }
 
 func importFailed(format string, args ...any) error {

@@ -184,6 +184,5 @@ func (st *step) refused(err error) jobs.Status {
 
 // refusal reports whether an error is about the request, and not about the cluster or a race.
 func refusal(err error) bool {
-	return !structs.IsChanged(err) && !slices.Contains([]structs.Kind{structs.KindInternal, structs.KindUnavailable,
-		structs.KindTimeout, structs.KindBusy, structs.KindNotLeader}, structs.KindOf(err))
+	return err != nil && !structs.Transient(err)
 }

@@ -41,8 +41,8 @@ const (
 
 // refusal reports whether an error is about the request, and not about the cluster or a race.
 func refusal(err error) bool {
-	return !structs.IsChanged(err) && slices.Contains([]structs.Kind{structs.KindConflict, structs.KindInvalid,
-		structs.KindNotSupported, structs.KindNoCapacity}, structs.KindOf(err))
+	// An instance that is gone is left out of the next turn.
+	return err != nil && !structs.Transient(err) && !structs.IsKind(err, structs.KindNotFound)
 }
 
 // copyGiB returns the most that a migration copies: the local disks, and in a live one also the memory.

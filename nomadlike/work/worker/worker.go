@@ -250,21 +250,12 @@ func (w *Worker) do(ctx context.Context, core Core, s subject, c steps.Claim) er
 		if late {
 			o.ErrorKind = structs.KindTimeout
 		}
-		o.Retryable = retryable(o.ErrorKind)
+		// Another server may have room.
+		o.Retryable = late || structs.Transient(err) || o.ErrorKind == structs.KindNoCapacity
 		logger.Warn("step failed", "error", err, "retryable", o.Retryable)
 	}
 	w.report(ctx, core, &tasks.ReportRequest{Kind: s.kind, Subject: s.id, Outcome: o})
 	return nil
-}
-
-// retryable reports whether another attempt may succeed after an error of the kind.
-func retryable(k structs.Kind) bool {
-	switch k {
-	case structs.KindUnavailable, structs.KindTimeout, structs.KindNotLeader, structs.KindInternal,
-		structs.KindNoCapacity: // another server may have room
-		return true
-	}
-	return false
 }
 
 // renewClaim renews a claim until ctx ends. It returns earlier if another server has the claim, or

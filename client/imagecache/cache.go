@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -151,7 +152,7 @@ func New(cfg Config) (*Cache, error) {
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return nil, fmt.Errorf("image cache: %w", err)
 	}
-	c := &Cache{cfg: cfg, log: cfg.Logger, free: freeBytes, refs: map[string]int{}}
+	c := &Cache{cfg: cfg, log: cfg.Logger, free: diskspace.Free, refs: map[string]int{}}
 	return c, c.clearPartial()
 }
 

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"

@@ -17,15 +17,6 @@ import (
 // checkSystem says whether the driver can run here at all.
 func checkSystem() error { return nil }
 
-// fileSystemBytes returns the size of the file system that holds dir, and its free part.
-func fileSystemBytes(dir string) (total, free int64, err error) {
-	var stat unix.Statfs_t
-	if err := unix.Statfs(dir, &stat); err != nil {
-		return 0, 0, err
-	}
-	return int64(stat.Blocks) * stat.Bsize, int64(stat.Bavail) * stat.Bsize, nil
-}
-
 // directIO says whether files in dir can be opened past the page cache, which cache mode none
 // needs.
 func directIO(dir string) bool {

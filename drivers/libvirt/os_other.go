@@ -16,8 +16,6 @@ func checkSystem() error {
 	return driver.Errorf(driver.KindNotSupported, "the libvirt driver runs on Linux only")
 }
 
-func fileSystemBytes(string) (total, free int64, err error) { return 0, 0, errors.ErrUnsupported }
-
 func directIO(string) bool { return false }
 
 func collapseHead(*os.File, int64) error { return errors.ErrUnsupported }

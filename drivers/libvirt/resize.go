@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -162,7 +163,7 @@ func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error 
 	for _, path := range files {
 		needed += usedBytes(path)
 	}
-	if _, free, err := fileSystemBytes(fresh); err == nil && free < needed {
+	if _, free, err := diskspace.Of(fresh); err == nil && free < needed {
 		return fmt.Errorf("%d MiB are needed and %d MiB are free: %w", needed/mib, free/mib, syscall.ENOSPC)
 	}
 	for name, path := range files {

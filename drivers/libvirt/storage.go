@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 )
 
 // StorageConfig has the keys that say where the guests' disks are.
@@ -285,5 +286,5 @@ func (s *storage) space(ctx context.Context) (total, free int64, err error) {
 	case "rbd":
 		return s.pool.Space(ctx)
 	}
-	return fileSystemBytes(nearestDir(s.dir))
+	return diskspace.Of(nearestDir(s.dir))
 }

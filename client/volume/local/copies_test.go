@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"

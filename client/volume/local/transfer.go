@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"

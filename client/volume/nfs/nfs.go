@@ -31,8 +31,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )

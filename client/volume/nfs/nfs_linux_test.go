@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
-	"github.com/kilonova-cloud/kilonova/client/volume/diskspace"
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )

@@ -11,6 +11,7 @@ import (
 
 	"al.essio.dev/pkg/shellescape"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -22,7 +23,7 @@ func checkDataDir(dir string) driver.HostCheck {
 	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); _, err = os.Stat(dir) {
 		dir = filepath.Dir(dir)
 	}
-	free, unknown := freeBytes(dir)
+	free, unknown := diskspace.Free(dir)
 	if unknown != nil {
 		free = -1
 	}

@@ -8,13 +8,13 @@ import (
 	"net"
 	"os"
 	"runtime"
-	"strings"
 	"syscall"
 
 	"github.com/Microsoft/go-winio"
 	"golang.org/x/sys/windows"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
@@ -48,12 +48,8 @@ func (machine) Remove(path string) error { return classify(os.RemoveAll(path)) }
 func (machine) Rename(from, to string) error { return classify(atomicfile.Rename(from, to)) }
 
 func (machine) Space(dir string) (total, free int64, err error) {
-	var size, available uint64
-	name, err := windows.UTF16PtrFromString(strings.TrimRight(dir, `\/`) + `\`) // a share needs the separator
-	if err == nil {
-		err = windows.GetDiskFreeSpaceEx(name, &available, &size, nil)
-	}
-	return int64(size), int64(available), pathError("read free space of", dir, err)
+	total, free, err = diskspace.Of(dir)
+	return total, free, classify(err)
 }
 
 func (machine) Grant(dir string) error { return pathError("grant access to", dir, grant(dir)) }

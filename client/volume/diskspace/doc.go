@@ -1,2 +1,0 @@
-// Package diskspace measures file systems and sparse files.
-package diskspace

@@ -26,6 +26,13 @@ type Account struct {
 	ProjectDomain string // name; "" selects Default
 }
 
+// Login returns the credentials of the account, with the scope of its project.
+func (a *Account) Login() gophercloud.AuthOptions {
+	return gophercloud.AuthOptions{IdentityEndpoint: a.AuthURL, Username: a.Username, Password: a.Password,
+		DomainName: cmp.Or(a.UserDomain, "Default"),
+		Scope:      &gophercloud.AuthScope{ProjectName: a.Project, DomainName: cmp.Or(a.ProjectDomain, "Default")}}
+}
+
 // Session is the login of a service user. It is safe for concurrent use.
 type Session struct {
 	account   Account
@@ -55,9 +62,8 @@ func (s *Session) Provider(ctx context.Context) (*gophercloud.ProviderClient, er
 	if err != nil {
 		return nil, err
 	}
-	login := gophercloud.AuthOptions{IdentityEndpoint: a.AuthURL, Username: a.Username, Password: a.Password,
-		DomainName: cmp.Or(a.UserDomain, "Default"), AllowReauth: true,
-		Scope: &gophercloud.AuthScope{ProjectName: a.Project, DomainName: cmp.Or(a.ProjectDomain, "Default")}}
+	login := a.Login()
+	login.AllowReauth = true
 	if err := openstack.AuthenticateV3(ctx, p, &login, gophercloud.EndpointOpts{}); err != nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "cannot log in to %s to %s: %s", a.AuthURL, s.purpose,
 			Reason(err))

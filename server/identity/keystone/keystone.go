@@ -8,7 +8,6 @@ package keystone
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -177,18 +176,9 @@ func (a *Authenticator) ask(text string, key hash) (answer, error) {
 // unavailable logs the error and returns one without details for the client, whose token may be
 // valid.
 func (a *Authenticator) unavailable(err error) error {
-	a.cfg.Logger.Warn("token validation in Keystone failed", "auth_url", a.cfg.AuthURL, "error", reason(err))
+	a.cfg.Logger.Warn("token validation in Keystone failed", "auth_url", a.cfg.AuthURL,
+		"error", serviceuser.Reason(err))
 	return structs.Errorf(structs.KindUnavailable, "The Identity service is unavailable. Try again later.")
-}
-
-// reason returns the text of an error without the request and response, which may contain tokens or
-// passwords.
-func reason(err error) string {
-	var code gophercloud.ErrUnexpectedResponseCode
-	if errors.As(err, &code) {
-		return http.StatusText(code.Actual)
-	}
-	return err.Error()
 }
 
 // Check logs in and validates the token of that login, so that a wrong address or password is
@@ -197,22 +187,16 @@ func (a *Authenticator) Check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.Timeout)
 	defer cancel()
 	if _, err := a.session.client(ctx); err != nil {
-		return structs.Errorf(structs.KindUnavailable, "Keystone at %s: %s", a.cfg.AuthURL, reason(err))
+		return structs.Errorf(structs.KindUnavailable, "Keystone at %s: %s", a.cfg.AuthURL, serviceuser.Reason(err))
 	}
 	return nil
 }
 
 // options returns the credentials of the service user.
 func (c *Config) options() gophercloud.AuthOptions {
-	domain := func(name string) string {
-		if name == "" {
-			return "Default"
-		}
-		return name
-	}
-	return gophercloud.AuthOptions{IdentityEndpoint: c.AuthURL, Username: c.Username, Password: c.Password,
-		DomainName: domain(c.UserDomain),
-		Scope:      &gophercloud.AuthScope{ProjectName: c.Project, DomainName: domain(c.ProjectDomain)}}
+	account := serviceuser.Account{AuthURL: c.AuthURL, Username: c.Username, Password: c.Password,
+		UserDomain: c.UserDomain, Project: c.Project, ProjectDomain: c.ProjectDomain}
+	return account.Login()
 }
 
 func (c *Config) provider() (*gophercloud.ProviderClient, error) {

@@ -9,6 +9,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack"
 	"github.com/gophercloud/gophercloud/v2/openstack/identity/v3/tokens"
+
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 // session is the login of the service user. It is renewed when Keystone rejects it.
@@ -34,7 +36,7 @@ func (s *session) client(ctx context.Context) (*gophercloud.ServiceClient, error
 	err = openstack.AuthenticateV3(ctx, provider, new(s.cfg.options()), gophercloud.EndpointOpts{})
 	if err != nil {
 		// Without the status: a 404 of the login must not pass for an unknown token.
-		return nil, fmt.Errorf("log in: %s", reason(err))
+		return nil, fmt.Errorf("log in: %s", serviceuser.Reason(err))
 	}
 	own, err := openstack.NewIdentityV3(provider, gophercloud.EndpointOpts{}) // the endpoint of the login
 	if err != nil {
@@ -47,7 +49,8 @@ func (s *session) client(ctx context.Context) (*gophercloud.ServiceClient, error
 	own.MoreHeaders = map[string]string{"OpenStack-Identity-Access-Rules": "1.0"}
 	// After this, a 404 means an unknown token and not a wrong address.
 	if err := tokens.Get(ctx, own, provider.Token()).Err; err != nil {
-		return nil, fmt.Errorf("validate the token of %s at %s: %s", s.cfg.Username, own.Endpoint, reason(err))
+		return nil, fmt.Errorf("validate the token of %s at %s: %s", s.cfg.Username, own.Endpoint,
+			serviceuser.Reason(err))
 	}
 	s.own = own
 	return own, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/serviceuser"
 )
 
 // trustTokenLeft is the least time for which a token of a trust is still valid when it is handed out.
@@ -52,7 +53,7 @@ func (a *Authenticator) Delegate(ctx context.Context, caller policy.Caller) (str
 	}
 	if refused, ok := errors.AsType[gophercloud.ErrUnexpectedResponseCode](err); ok && refused.Actual < 500 {
 		return "", structs.Errorf(structs.KindForbidden, "Keystone makes no trust for this token: %s (want a token "+
-			"that does not come from a trust or a restricted application credential)", reason(err))
+			"that does not come from a trust or a restricted application credential)", serviceuser.Reason(err))
 	} else if err != nil {
 		return "", a.unavailable(err)
 	}

@@ -126,12 +126,6 @@ func (c *Client) call(ctx context.Context, g *gophercloud.ServiceClient, method,
 	return c.failure(err)
 }
 
-// kinds maps the status codes of refused requests to error kinds.
-var kinds = map[int]structs.Kind{http.StatusBadRequest: structs.KindInvalid,
-	http.StatusUnauthorized: structs.KindUnauthorized, http.StatusForbidden: structs.KindForbidden,
-	http.StatusNotFound: structs.KindNotFound, http.StatusConflict: structs.KindConflict,
-	http.StatusRequestEntityTooLarge: structs.KindTooLarge}
-
 // failure converts an error of Glance to one with a kind. The body of the response is dropped: it
 // is often an HTML page.
 func (c *Client) failure(err error) error {
@@ -142,11 +136,11 @@ func (c *Client) failure(err error) error {
 	if errors.As(err, &typed) {
 		return err
 	}
-	var code gophercloud.ErrUnexpectedResponseCode
-	if errors.As(err, &code) {
-		if kind, ok := kinds[code.Actual]; ok {
-			return structs.Errorf(kind, "The Image service refused: %s.", http.StatusText(code.Actual))
+	if refusal := serviceuser.RefusalOf(err); refusal != nil {
+		if refusal.Kind == structs.KindQuota { // Glance's 413 is about the size of the data
+			refusal.Kind = structs.KindTooLarge
 		}
+		return structs.Errorf(refusal.Kind, "The Image service refused: %s.", refusal.Status)
 	}
 	c.log.Warn("request to the Image service failed", "endpoint", c.cfg.Endpoint, "error", serviceuser.Reason(err))
 	return structs.Errorf(structs.KindUnavailable, "The Image service is unavailable. Try again later.")

@@ -94,11 +94,6 @@ func GrantsOnDomain(r state.Reader, d structs.DomainID) iter.Seq[*Grant] {
 	return grantTable.Scan(r, "target", grantTarget("", d))
 }
 
-// GrantsOnSystem iterates over the grants on the system.
-func GrantsOnSystem(r state.Reader) iter.Seq[*Grant] {
-	return grantTable.Scan(r, "target", ofSystem)
-}
-
 // GrantsOfRole iterates over the grants of a role.
 func GrantsOfRole(r state.Reader, id structs.RoleID) iter.Seq[*Grant] {
 	return grantTable.Scan(r, "role", string(id))

@@ -286,9 +286,6 @@ func QuotaInUse(r state.Reader, p structs.ProjectID, u structs.UserID) map[strin
 		"server_groups": ServerGroupCount(r, p, u)}
 }
 
-// QuotaUsages iterates over all projects' usage.
-func QuotaUsages(r state.Reader) iter.Seq[*QuotaUsage] { return quotaUsageTable.All(r) }
-
 // PutQuota writes a project's limits, or a user's in it.
 func PutQuota(t *state.Txn, v *Quota) { quotaTable.Put(t, v) }
 

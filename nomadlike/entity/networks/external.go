@@ -97,10 +97,7 @@ var externalTable = state.NewTable("external-devices", func(v *ExternalDevice) [
 // GetExternalDevice returns a device, or nil.
 func GetExternalDevice(r state.Reader, id string) *ExternalDevice { return externalTable.Get(r, id) }
 
-// ExternalDevices iterates over all devices by id.
-func ExternalDevices(r state.Reader) iter.Seq[*ExternalDevice] { return externalTable.All(r) }
-
-// ExternalDevicesFrom is ExternalDevices from an id on.
+// ExternalDevicesFrom iterates over the devices by id, from an id on.
 func ExternalDevicesFrom(r state.Reader, id string) iter.Seq[*ExternalDevice] {
 	return externalTable.ScanFrom(r, "id", id)
 }

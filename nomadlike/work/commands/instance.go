@@ -147,12 +147,6 @@ func CheckRoom(r state.Reader, p structs.ProjectID, u structs.UserID, more insta
 	return exceeds(limits, used, more)
 }
 
-// CheckQuota returns the error of InstanceCreate if the quota does not allow one more such instance.
-func CheckQuota(r state.Reader, ins *instances.Instance) error {
-	limits, used := instances.QuotaRoom(r, ins.ProjectID, ins.UserID)
-	return quotaError(limits, used, 1, int64(ins.Flavor.VCPUs), ins.Flavor.MemoryMiB)
-}
-
 // quotaError builds Nova's error for n more instances; nil when there is room.
 func quotaError(l settings.QuotaLimits, u instances.QuotaUsage, n, cores, mem int64) error {
 	return exceeds(l, u, instances.QuotaUsage{Instances: n, Cores: n * cores, MemoryMiB: n * mem})

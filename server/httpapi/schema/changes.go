@@ -36,7 +36,7 @@ func (s *Schema) Changes(lo, hi Microversion) []Change {
 	}
 	var all []Change
 	before := s.keysAt(lo)
-	for _, at := range s.cuts {
+	for _, at := range s.parsed().cuts {
 		if at <= lo || hi != 0 && at > hi {
 			continue
 		}
@@ -55,7 +55,7 @@ type schemaKey struct {
 }
 
 func (s *Schema) keysAt(at Microversion) map[string]schemaKey {
-	doc, _ := prune(s.doc, at)
+	doc, _ := prune(s.parsed().root, at)
 	keys := map[string]schemaKey{}
 	collectKeys(keys, "", asMap(doc), false)
 	return keys

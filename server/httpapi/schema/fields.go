@@ -24,7 +24,7 @@ func (s *Schema) Fields(lo, hi Microversion) (all []Field) {
 		return nil
 	}
 	starts := []Microversion{lo}
-	for _, at := range s.cuts {
+	for _, at := range s.parsed().cuts {
 		if at > lo && Within(at, lo, hi) {
 			starts = append(starts, at)
 		}

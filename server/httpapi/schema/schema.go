@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net/url"
 	"regexp"
@@ -35,11 +36,16 @@ type Microversion int
 // As in Nova, a number with a fraction, such as 1.0, is not an integer, and minimum and maximum
 // also apply to digits in a string.
 type Schema struct {
-	doc  any
-	cuts []Microversion // sorted: the first version of every range but the first
+	parsed func() *document // parses at the first call
 
 	mu       sync.Mutex
 	compiled [2][]*variant // by use, then by range; made when first needed
+}
+
+// document is the decoded text of a schema.
+type document struct {
+	root any
+	cuts []Microversion // sorted: the first version of every range but the first
 }
 
 // use is what a schema is applied to: a body, or a query, whose values are lists of strings.
@@ -59,10 +65,14 @@ type variant struct {
 	known   []string // sorted top-level properties
 }
 
-// Must returns a schema from JSON text (string or []byte) or from a value that encodes to it. It
-// panics if the schema is invalid: schemas are constants of the program. Call Compile to check all
-// microversions.
+// Must returns a schema from JSON text (string or []byte) or from a value that encodes to it. It does no
+// work until the schema is used, because every command and driver runs the initializers of all packages. Invalid
+// JSON then panics: schemas are constants of the program. A server compiles those of its routes when it starts.
 func Must(doc any) *Schema {
+	return &Schema{parsed: sync.OnceValue(func() *document { return parse(doc) })}
+}
+
+func parse(doc any) *document {
 	var text []byte
 	switch d := doc.(type) {
 	case string:
@@ -80,39 +90,33 @@ func Must(doc any) *Schema {
 	if err != nil {
 		panic(fmt.Sprintf("schema: %v in %.80s", err, text))
 	}
-	s := &Schema{doc: v}
 	cuts := map[Microversion]bool{}
 	findCuts(v, cuts)
-	for c := range cuts {
-		s.cuts = append(s.cuts, c)
-	}
-	slices.Sort(s.cuts)
-	s.compiled[useBody] = make([]*variant, len(s.cuts)+1)
-	s.compiled[useQuery] = make([]*variant, len(s.cuts)+1)
-	if _, err := s.at(0, useBody); err != nil {
-		panic("schema: " + err.Error())
-	}
-	return s
+	return &document{root: v, cuts: slices.Sorted(maps.Keys(cuts))}
 }
 
 // rangeOf returns the index of the range that a version is in.
-func (s *Schema) rangeOf(v Microversion) int {
-	return sort.Search(len(s.cuts), func(i int) bool { return s.cuts[i] > v })
+func (d *document) rangeOf(v Microversion) int {
+	return sort.Search(len(d.cuts), func(i int) bool { return d.cuts[i] > v })
 }
 
 // at returns the variant for a version. It is compiled when first needed.
 func (s *Schema) at(v Microversion, u use) (*variant, error) {
-	i := s.rangeOf(v)
+	doc := s.parsed()
+	i := doc.rangeOf(v)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.compiled[u] == nil {
+		s.compiled[u] = make([]*variant, len(doc.cuts)+1)
+	}
 	if c := s.compiled[u][i]; c != nil {
 		return c, nil
 	}
 	first := Microversion(0)
 	if i > 0 {
-		first = s.cuts[i-1]
+		first = doc.cuts[i-1]
 	}
-	c, err := compile(s.doc, first, u)
+	c, err := compile(doc.root, first, u)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +138,7 @@ func (s *Schema) compileRange(lo, hi Microversion, u use) error {
 	if _, err := s.at(lo, u); err != nil {
 		return err
 	}
-	for _, c := range s.cuts {
+	for _, c := range s.parsed().cuts {
 		if c > lo && c <= hi {
 			if _, err := s.at(c, u); err != nil {
 				return err

@@ -120,9 +120,10 @@ func TestFormats(t *testing.T) {
 		}
 		assert.Equal(t, c.ok, err == nil, "%s %q: %v", c.format, c.value, err)
 	}
-	assert.Panics(t, func() { Must(`{"format":"nosuch"}`) })
-	assert.Panics(t, func() { Must(`{"type":`) })
-	assert.Panics(t, func() { Must(`{"type":"nosuch"}`) })
+	assert.Error(t, Must(`{"format":"nosuch"}`).CompileBody(0, 0))
+	assert.Error(t, Must(`{"type":"nosuch"}`).CompileBody(0, 0))
+	unread := Must(`{"type":`)
+	assert.Panics(t, func() { _ = unread.CompileBody(0, 0) })
 }
 
 // TestBounds says that a property is known exactly within its bounds, whatever they are.
@@ -156,7 +157,7 @@ func TestBounds(t *testing.T) {
 				t.Fatalf("%s at %d: got %v", body, v, !want)
 			}
 		}
-		if n, most := len(s.cuts), 6; n > most {
+		if n, most := len(s.parsed().cuts), 6; n > most {
 			t.Fatalf("%d ranges", n)
 		}
 	})

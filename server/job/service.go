@@ -1,9 +1,3 @@
-// Package job is the job service. It checks and stores what users submit, and as a duty of the leader
-// it creates, changes, repairs and deletes the instances of jobs through the other services.
-//
-// A file goes through parse, resolve and survey into a version. The keeper gives each job turns. In a
-// turn, a view decides without side effects: a situation about each slot, and a rollout about each group
-// of a service. Then the keeper takes the actions, and records the outcomes.
 package job
 
 import (

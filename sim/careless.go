@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -156,7 +157,8 @@ func (c careless) changeInstance(slot *jobs.Slot) (string, error) {
 		return "rebuild the instance", c.compute.Rebuild(c.ctx, administrator, id,
 			compute.RebuildSpec{ImageID: pick(jobImages...)})
 	case n == 4:
-		return "tag the instance", errorOf(c.compute.ReplaceTags(c.ctx, administrator, id, []string{"careless"}))
+		tag := fmt.Sprint(time.Now().UnixNano()) // the ledger takes two equal commands for a repetition
+		return "tag the instance", errorOf(c.compute.ReplaceTags(c.ctx, administrator, id, []string{tag}))
 	}
 	return "reset the instance", c.compute.ResetState(c.ctx, administrator, id, instances.VMError)
 }

@@ -32,7 +32,7 @@ AWS_TESTS     := ^TestAWS
 # The drivers that are programs of their own.
 DRIVERS       := $(addprefix ./,$(wildcard drivers/*/kilonova-driver-*))
 # The packages that have tests with the build tag aws.
-AWS_SDK       := ./server/ec2 ./server/s3/api
+AWS_SDK       := ./server/aws/ec2 ./server/aws/s3/api
 # Many unit tests wait for elections or processes, and would leave a processor idle.
 UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.

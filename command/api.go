@@ -17,8 +17,8 @@ import (
 
 	"github.com/posener/complete"
 
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 	"github.com/kilonova-cloud/kilonova/internal/userinfo"
-	"github.com/kilonova-cloud/kilonova/server/termtext"
 )
 
 func init() {

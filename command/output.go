@@ -14,7 +14,7 @@ import (
 	"text/tabwriter"
 	"text/template"
 
-	"github.com/kilonova-cloud/kilonova/server/termtext"
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 // outputFlags are -json, -t and -columns.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/server/termtext"
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 // progressLine shows the state of an operation: on a terminal in one line that changes, elsewhere in

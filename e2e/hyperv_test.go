@@ -24,7 +24,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder/cindertest"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder/cindertest"
 )
 
 const (

@@ -3,7 +3,9 @@
 package e2e
 
 import (
+	"errors"
 	"go/types"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -134,10 +136,13 @@ func routes(t *testing.T, dir string) (all []string) {
 	return all
 }
 
-// walkedRoutes returns the routes below /v1 that server/walk has for a checkout. Its test keeps the file equal to the
+// walkedRoutes returns the routes below /v1 of a checkout, from routes.tsv. Its test keeps the file equal to the
 // route tables, while the pages of some releases lack routes.
 func walkedRoutes(t *testing.T, dir string) (all []string) {
-	text, err := os.ReadFile(filepath.Join(dir, "server/walk/testdata/routes.tsv"))
+	text, err := os.ReadFile(filepath.Join(dir, "server/tests/walk/testdata/routes.tsv"))
+	if errors.Is(err, fs.ErrNotExist) { // its place in the releases up to 3c763d48
+		text, err = os.ReadFile(filepath.Join(dir, "server/walk/testdata/routes.tsv"))
+	}
 	require.NoError(t, err)
 	var prefix string
 	for line := range strings.Lines(string(text)) {

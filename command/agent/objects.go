@@ -10,7 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/s3"
+	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 )
 
 // expiryPeriod is how often the leader looks for expired objects and uploads.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/server/external/keystone"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
-	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/ui"
 	"github.com/kilonova-cloud/kilonova/version"

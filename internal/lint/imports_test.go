@@ -108,9 +108,9 @@ func serviceOf(dir string, services []string) (service string, api bool) {
 // findServices returns the directories that serviceOf takes.
 func findServices(all []*source) (services []string) {
 	for _, s := range all {
-		parts := strings.Split(s.dir(), "/")
-		if len(parts) > 2 && parts[0] == "server" && parts[2] == "api" {
-			services = append(services, "server/"+parts[1])
+		service, _, ok := strings.Cut(s.dir()+"/", "/api/")
+		if ok && firstFolder(service) == "server" {
+			services = append(services, service)
 		}
 	}
 	slices.Sort(services)
@@ -120,7 +120,7 @@ func findServices(all []*source) (services []string) {
 func TestServicesAreSeparate(t *testing.T) {
 	var http, foreign []string
 	services := findServices(sources(t))
-	require.Subset(t, services, []string{"server/compute", "server/identity", "server/image"})
+	require.Subset(t, services, []string{"server/compute", "server/identity", "server/image", "server/aws/s3"})
 	for _, s := range sources(t) {
 		if !s.test {
 			http, foreign = append(http, importsOfHTTP(s, services)...), append(foreign, foreignAPIs(s, services)...)
@@ -134,7 +134,8 @@ func TestServicesAreSeparate(t *testing.T) {
 
 // importsOfHTTP returns the imports of httpapi by a service's packages outside of its api.
 func importsOfHTTP(s *source, services []string) (findings []string) {
-	if service, api := serviceOf(s.dir(), services); service == "" || api {
+	service, api := serviceOf(s.dir(), services)
+	if api || (service == "" && !strings.HasPrefix(s.dir(), "server/external/")) {
 		return nil
 	}
 	for _, imported := range ours(s) {

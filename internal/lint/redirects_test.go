@@ -16,12 +16,12 @@ func TestClientsHaveARuleForRedirects(t *testing.T) {
 	for _, s := range sources(t) {
 		forTests := s.test || strings.Contains(path.Base(s.dir()), "test") || s.dir() == "bench"
 		// These two set the rule on a client that they did not make.
-		if !forTests && s.dir() != "api" && s.dir() != "server/serviceuser" {
+		if !forTests && s.dir() != "api" && s.dir() != "server/external/serviceuser" {
 			findings = append(findings, uncheckedClients(s)...)
 		}
 	}
 	report(t, findings, "Tokens and passwords follow redirects to any server. Use an http.Client whose "+
-		"CheckRedirect is redirect.Check or stricter, or server/serviceuser:")
+		"CheckRedirect is redirect.Check or stricter, or server/external/serviceuser:")
 }
 
 // uncheckedClients returns the HTTP clients that follow every redirect.

@@ -55,7 +55,7 @@ func handlers(dir string) bool {
 		return true
 	}
 	parts := strings.Split(dir, "/")
-	return len(parts) >= 3 && parts[0] == "server" && parts[2] == "api" && parts[len(parts)-1] != "apitest"
+	return parts[0] == "server" && slices.Contains(parts, "api") && parts[len(parts)-1] != "apitest"
 }
 
 // proposals returns the uses of Propose and ProposeIndex, by which all commands are committed.

@@ -7,8 +7,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
 )
 
 func (c *cinderVolumes) AttachVolume(ctx context.Context, caller policy.Caller, ins *instances.Instance,

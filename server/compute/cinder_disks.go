@@ -8,8 +8,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
 )
 
 func (c *cinderVolumes) ExistingVolume(ctx context.Context, caller policy.Caller, id string) (*volumes.Volume, error) {

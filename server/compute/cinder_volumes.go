@@ -6,8 +6,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
 )
 
 // cinderVolumes gives instances the volumes of an external Cinder. It implements the interfaces Volumes,

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
-	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 )
 
 // valueRule checks the value of an extra spec. Its error has Nova's message.

@@ -12,8 +12,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/oslo"
-	"github.com/kilonova-cloud/kilonova/server/pattern"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/pattern"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

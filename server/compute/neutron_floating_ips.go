@@ -8,7 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

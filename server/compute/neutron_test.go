@@ -13,8 +13,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron/neutrontest"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron/neutrontest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

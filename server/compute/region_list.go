@@ -12,7 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/paging"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

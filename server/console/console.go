@@ -22,7 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/policy/revocation"
 )
 
 const (

@@ -32,7 +32,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/policy/revocation"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

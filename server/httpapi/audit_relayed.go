@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

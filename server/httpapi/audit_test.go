@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )

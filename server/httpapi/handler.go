@@ -19,7 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/connlimit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/messages"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/policy/revocation"
 )
 
 // handler is the wrapper around all services.

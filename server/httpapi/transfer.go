@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/policy/revocation"
 )
 
 // transfer ends an upload or a download when the rights that it began with are revoked.

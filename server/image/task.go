@@ -8,7 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/paging"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

@@ -16,10 +16,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/server/compute"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron/neutrontest"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder/cindertest"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron/neutrontest"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder/cindertest"
 )
 
 // Renew returns the token that cindertest takes for the project.

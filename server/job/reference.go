@@ -10,9 +10,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 	"github.com/kilonova-cloud/kilonova/server/image/signature"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

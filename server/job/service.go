@@ -9,13 +9,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	"github.com/kilonova-cloud/kilonova/server/network/neutron"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/policy/revocation"
 	"github.com/kilonova-cloud/kilonova/server/volume"
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
 )
 
 // The rules for changes of jobs, and for consoles.

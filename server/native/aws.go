@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/server/ec2/bundle"
+	"github.com/kilonova-cloud/kilonova/server/aws/ec2/bundle"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
 

@@ -19,12 +19,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/policy"
-	"github.com/kilonova-cloud/kilonova/server/revocation"
+	"github.com/kilonova-cloud/kilonova/server/policy/revocation"
 )
 
 func count(n int) object { return object{"min_count": n, "max_count": n} }

@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/server/external/keystone"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
-	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity/token"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )

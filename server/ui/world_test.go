@@ -18,13 +18,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/external/keystone"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"
-	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 	"github.com/kilonova-cloud/kilonova/server/native"
 )
 

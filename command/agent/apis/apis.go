@@ -1,5 +1,5 @@
 // Package apis lists the HTTP services of a server. The agent serves this list, a policy file can
-// override its rules, and the tests of server/walk check who may use each of its routes.
+// override its rules, and the tests of server/tests/walk check who may use each of its routes.
 package apis
 
 import (
@@ -7,9 +7,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
+	"github.com/kilonova-cloud/kilonova/server/aws/ec2"
+	s3api "github.com/kilonova-cloud/kilonova/server/aws/s3/api"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
-	"github.com/kilonova-cloud/kilonova/server/ec2"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
@@ -20,7 +21,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 	networkapi "github.com/kilonova-cloud/kilonova/server/network/api"
 	placementapi "github.com/kilonova-cloud/kilonova/server/placement/api"
-	s3api "github.com/kilonova-cloud/kilonova/server/s3/api"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )

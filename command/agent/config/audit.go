@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"path/filepath"
 
-	"github.com/kilonova-cloud/kilonova/server/audit"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 )
 

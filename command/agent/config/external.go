@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/internal/userinfo"
-	"github.com/kilonova-cloud/kilonova/server/serviceuser"
+	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
 // External holds the settings of the image, network or volume block that describe an external service

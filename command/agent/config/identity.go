@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/internal/userinfo"
+	"github.com/kilonova-cloud/kilonova/server/external/keystone"
 	"github.com/kilonova-cloud/kilonova/server/identity"
-	"github.com/kilonova-cloud/kilonova/server/identity/keystone"
 )
 
 const identityPath = "server.identity"

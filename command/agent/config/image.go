@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/server/external/glance"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
-	"github.com/kilonova-cloud/kilonova/server/image/glance"
 	"github.com/kilonova-cloud/kilonova/server/image/store/s3"
 )
 

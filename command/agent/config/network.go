@@ -3,7 +3,7 @@ package config
 import (
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kilonova-cloud/kilonova/server/network/neutron"
+	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 )
 
 const networkPath = "server.network"

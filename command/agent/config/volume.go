@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kilonova-cloud/kilonova/server/volume/cinder"
+	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 )
 
 const volumePath = "server.volume"

@@ -14,9 +14,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute/api/request"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
-	"github.com/kilonova-cloud/kilonova/server/oslo"
-	"github.com/kilonova-cloud/kilonova/server/paging"
-	"github.com/kilonova-cloud/kilonova/server/pattern"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
+	"github.com/kilonova-cloud/kilonova/server/internal/pattern"
 )
 
 func (s *service) flavorRoutes() []httpapi.Route {

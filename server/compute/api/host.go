@@ -21,7 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute/api/request"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
-	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 )
 
 // FlexInt is an integer that may come as a string of digits.

@@ -15,7 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/pattern"
+	"github.com/kilonova-cloud/kilonova/server/internal/pattern"
 )
 
 // formats are the formats that schemas may name, with Nova's meaning. Nova's "regex" is

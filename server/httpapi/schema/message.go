@@ -15,7 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/pattern"
+	"github.com/kilonova-cloud/kilonova/server/internal/pattern"
 )
 
 // explain returns a validation error with Nova's message (nova/api/validation/validators.py). Of

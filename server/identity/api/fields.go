@@ -14,7 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/resource"
-	"github.com/kilonova-cloud/kilonova/server/paging"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/audit"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/identity"
 	identityapi "github.com/kilonova-cloud/kilonova/server/identity/api"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/apitest"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/server/paging"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
 )
 
 // Page selects the order and a part of a list.

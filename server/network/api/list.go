@@ -9,8 +9,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
 	"github.com/kilonova-cloud/kilonova/server/network"
-	"github.com/kilonova-cloud/kilonova/server/paging"
 )
 
 // query is what the parameters of a list ask for.

@@ -11,7 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
-	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 )
 
 // matcher returns the test of a column's values for the text of a filter. sample is any value of

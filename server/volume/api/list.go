@@ -13,7 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
-	"github.com/kilonova-cloud/kilonova/server/paging"
+	"github.com/kilonova-cloud/kilonova/server/internal/paging"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )

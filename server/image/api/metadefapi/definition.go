@@ -4,7 +4,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/metadefs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image/metadef"
-	"github.com/kilonova-cloud/kilonova/server/oslo"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 )
 
 // handlers has the handlers that are alike for all kinds of definitions.

@@ -18,31 +18,22 @@ COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/n
 DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
-# Packages whose tests run other projects' services, and the end-to-end tests that do.
-SERVICES      := ./client/imagecache ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
-SERVICE_TESTS := ^Test(With|LikeKeystone|Cinder|Terraform|VolumesInSharedStores|VolumeJobs)
-# The end-to-end tests of work on volumes that needs real guests, Ceph and kills.
-VOLUME_TESTS  := ^Test(VolumeMovesBetween|VolumeBackupChains|VolumeReimage|GroupSnapshots|Managing|KilledVolumeWork)
-# The end-to-end tests with real guests, except for TestVolumesOfARealGuest, which has a network too.
-GUEST_TESTS   := (Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|^Test(BareMetal|GuestData|JobOfReal|NetworkGuests|RootVolume|VPN)
-# The end-to-end tests of regions in network namespaces, except for TestRegionsConnected.
-REGION_TESTS  := ^TestRegion[A-Z]
-WINE_TESTS    := ^TestWine
-AWS_TESTS     := ^TestAWS
+# Packages whose tests run other projects' services.
+SERVICES := ./client/imagecache ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
 # The drivers that are programs of their own.
-DRIVERS       := $(addprefix ./,$(wildcard drivers/*/kilonova-driver-*))
+DRIVERS := $(addprefix ./,$(wildcard drivers/*/kilonova-driver-*))
 # The packages that have tests with the build tag aws.
-AWS_SDK       := ./server/aws/ec2 ./server/aws/s3/api
+AWS_SDK := ./server/aws/ec2 ./server/aws/s3/api
 # Many unit tests wait for elections or processes, and would leave a processor idle.
 UNIT    := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) -parallel $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # By default each process with the race detector sleeps a second at its exit. `make lint` has more checks than go test.
 GO_RACE := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off
-# Most of what these tests do is wait for processes: more of them run at once than there are processors.
-GO_E2E  := KILONOVA_BIN=$(CURDIR)/bin/kilonova go test -tags e2e -vet=off -count=1 -parallel 5
+# The table of suites is internal/suites/table.go.
+SUITES  := go run ./internal/suites
 
 .PHONY: help
 help: ## List what can be done
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9%-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: deps
 deps: ## Install what building and testing needs (Debian; root or sudo)
@@ -90,18 +81,28 @@ test: ## Install a compiler if needed, and run the quick unit tests; Go skips th
 	go test -short -vet=off $(UNIT) ./...
 
 .PHONY: check
-check: lint race sim-test ## Linters, all unit tests, the race detector, and the simulator (after make deps)
+check: test lint race sim-test ## Linters, all unit tests, the race detector, and the simulator (after make deps)
 
 # The tests of SEQUENTIAL mostly compute, and take ten times as long with the race detector. `make e2e-long`
 # runs them with it too, and with all cases of properties.
 SEQUENTIAL := server/[a-z]*/api(/.*)?|server/(walk|lists|httpapi/schema)|command(/jobfile|/agent/config)?|internal/docs
 SEQUENTIAL := $(SEQUENTIAL)|nomadlike/(entity/.*|work/commands|state/btree|scheduler|whatif)|plugins/selinux|drivers/hyperv
-.PHONY: race
+# `make test` has run all other packages whole.
+PARTLY_TESTED = $$(git grep -lE 'testtool\.|released\.|testing\.Short' -- '*.go' | xargs dirname | sort -u | sed 's|^|./|')
+RACE_PACKAGES = $$(go list ./... | grep -vxE '$(MODULE)/($(SEQUENTIAL))' | \
+	grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
+.PHONY: race race-build race-services
 race:
-	go test -vet=off -count=1 $(UNIT) $$(go list ./... | grep -xE '$(MODULE)/($(SEQUENTIAL))')
-	RAPID_CHECKS=25 $(GO_RACE) -count=1 -timeout 20m $(UNIT) $$(go list ./... | grep -vxE '$(MODULE)/($(SEQUENTIAL))' | \
-		grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
-	$(GO_RACE) -count=1 -short $(SERVICES) ./drivers/libvirt ./drivers/hyperv
+	go test -vet=off $(UNIT) $$(echo "$(PARTLY_TESTED)" | grep -xE '\./($(SEQUENTIAL))')
+	RAPID_CHECKS=25 $(GO_RACE) -timeout 20m $(UNIT) $(RACE_PACKAGES)
+	$(GO_RACE) -short $(SERVICES) ./drivers/libvirt ./drivers/hyperv
+
+# Compiles the packages of `make race`, without linking or running them.
+race-build:
+	CGO_ENABLED=1 go list -race -test -export $(RACE_PACKAGES) >/dev/null
+
+race-services:
+	$(GO_RACE) -count=1 -p 1 -timeout 20m $(SERVICES)
 
 # The simulator has one thread, so the race detector would find nothing. See website/docs/simulator.md.
 .PHONY: sim-test
@@ -127,13 +128,30 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 
 .PHONY: e2e
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
-	$(GO_E2E) -timeout 30m -skip '$(SERVICE_TESTS)|$(GUEST_TESTS)|$(VOLUME_TESTS)|$(REGION_TESTS)|$(WINE_TESTS)|$(AWS_TESTS)' ./e2e $(ARGS)
+	$(SUITES) rest $(ARGS)
+
+e2e-%: ## Run a suite, such as e2e-volumes, and record its pass (root; after make deps; ARGS='-run TestManaging')
+	$(SUITES) run $* $(ARGS)
+
+.PHONY: suites
+suites: ## Run the outdated suites (hours; root; after make deps)
+	$(SUITES) $(if $(CI_SECONDS),ci $(CI_SECONDS),outdated)
+
+.PHONY: suites-status
+suites-status: ## List the suites, each with its last pass
+	@$(SUITES) status
+
+.PHONY: aws-sdk
+aws-sdk:
+	go vet -tags aws $(AWS_SDK)
+	GOGC=200 go run $(STATICCHECK) -tags aws $(AWS_SDK)
+	go test -tags aws -vet=off -count=1 -run SDK $(AWS_SDK)
+
+.PHONY: test-mounts
+test-mounts: ## Test the NFS store on two mounts of an empty share of yours (A=/mnt/a B=/mnt/b)
+	go test -vet=off -count=1 ./client/volume/nfs -run OnMounts -mount-a '$(or $(A),$(error want A=DIRECTORY))' -mount-b '$(B)'
 
 PLAYWRIGHT := KILONOVA_BIN=$(CURDIR)/bin/kilonova scripts/ui-tools playwright test
-.PHONY: e2e-ui
-e2e-ui: build ## Test the dashboard in Chromium (after make deps; ARGS=jobs; SCREENSHOTS=DIR saves each view)
-	$(PLAYWRIGHT) --project=pages $(ARGS)
-
 .PHONY: bench-ui
 bench-ui: build ## Time the dashboard with 100,000 instances against 1,000
 	$(PLAYWRIGHT) --project=bench
@@ -142,74 +160,11 @@ bench-ui: build ## Time the dashboard with 100,000 instances against 1,000
 picture: build ## Take the README's picture of the dashboard again
 	$(PLAYWRIGHT) --project=picture
 
-.PHONY: e2e-guests
-e2e-guests: build ## Test the built binary with real guests: networks, consoles, moves (root; after make deps)
-	$(GO_E2E) -timeout 60m -run '$(GUEST_TESTS)' ./e2e $(ARGS)
-
-.PHONY: e2e-libvirt
-e2e-libvirt: ## Test the libvirt driver with real guests (root; after make deps)
-	$(GO_RACE) -count=1 -timeout 20m ./drivers/libvirt
-
-.PHONY: e2e-services
-e2e-services: build ## Install Keystone, Glance, Neutron, Cinder, Ceph, RabbitMQ and OpenTofu, and test with them (root)
-	scripts/deps/install services
-	$(GO_RACE) -count=1 -p 1 -timeout 20m $(SERVICES)
-	$(GO_E2E) -timeout 60m -run '$(SERVICE_TESTS)' ./e2e
-
-.PHONY: e2e-volumes
-e2e-volumes: build ## Install Ceph, and test groups, moves and backups of volumes, and disks in Ceph (root)
-	scripts/deps/install services
-	$(GO_E2E) -parallel 2 -timeout 60m -run '$(VOLUME_TESTS)' ./e2e $(ARGS)
-	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
-	$(GO_RACE) -count=1 -timeout 20m -run WithGuestfs ./drivers/libvirt -guestfs
-
-.PHONY: e2e-regions
-e2e-regions: build ## Test three regions with broken links and killed leaders (root; after make deps)
-	$(GO_E2E) -timeout 30m -run '$(REGION_TESTS)' ./e2e $(ARGS)
-
-.PHONY: e2e-aws
-e2e-aws: build ## Install the clients of AWS, and test EC2 and S3 with them, with its Go SDK and with real guests (root)
-	scripts/deps/install aws
-	go vet -tags aws $(AWS_SDK)
-	GOGC=200 go run $(STATICCHECK) -tags aws $(AWS_SDK)
-	go test -tags aws -vet=off -count=1 -run SDK $(AWS_SDK)
-	$(GO_E2E) -timeout 60m -run '$(AWS_TESTS)' ./e2e $(ARGS)
-
-.PHONY: e2e-wine
-e2e-wine: build ## Install Wine, and test kilonova.exe as command line, client and service (root; after make deps)
-	scripts/deps/install long
-	$(GO_E2E) -timeout 30m -run '$(WINE_TESTS)' ./e2e $(ARGS)
-
-.PHONY: e2e-long
-e2e-long: build package ## All of these, with kills at every step of moves and ten runs with random faults; then e2e-host
-	scripts/deps/install services
-	scripts/deps/install aws
-	scripts/deps/install long
-	$(GO_RACE) -tags aws -count=1 -p 1 -timeout 1h ./...
-	$(GO_RACE) -count=1 -timeout 20m -run InCeph ./drivers/libvirt -ceph
-	go test -tags sim -count=1 -timeout 1h ./sim/campaign
-	$(GO_RACE) -count=10 -timeout 2h ./nomadlike/cluster ./nomadlike/fsm ./client/...
-	$(GO_RACE) -count=1 -timeout 2h ./client/volume/local -long -seeds 200
-	$(GO_RACE) -count=1 -p 1 -timeout 2h ./client/volume/nfs ./client/volume/ceph -long
-	go test -count=1 -timeout 1h ./command/agent/hostcheck ./drivers/hyperv -long
-	$(GO_RACE) -tags sim -count=10 -timeout 2h -run TestWithoutSeed ./sim
-	$(GO_E2E) -timeout 3h ./e2e -long
-	$(PLAYWRIGHT) --project=pages
-	$(MAKE) --no-print-directory e2e-host
-
 build/released/kilonova: internal/released/commits
 	rm -rf $(@D) && mkdir -p $(@D)/source
 	git archive $$(tail -n 1 $<) | tar -xC $(@D)/source
 	go build -C $(@D)/source -o ../kilonova .
 	rm -rf $(@D)/source
-
-.PHONY: e2e-host
-e2e-host: ## Install the package on emulated Debian hosts (root; ARGS='-run TestInstall')
-	scripts/deps/install long
-	$(MAKE) --no-print-directory guest-image build/released/kilonova package TARGETS=linux/amd64
-	scripts/host-image/build build/host-image
-	scripts/debian-guest/build build/debian-guest
-	go test -tags e2e -count=1 -v -timeout 4h ./e2e/host $(ARGS)
 
 .PHONY: bench
 bench: build ## Benchmarks, then load on a development agent (ARGS='-n 10000 -hosts 50')
@@ -231,7 +186,10 @@ bench-million: build ## A million instances on 10,000 hosts, then a restart (45 
 	go run ./bench -bin bin/kilonova -remote -hosts 10000 -n 1000000 -restart $(ARGS)
 
 .PHONY: lint
-lint: vet lint-rules lint-ui ## Formatting, go.mod, vet, staticcheck, the rules in internal/lint, and TypeScript
+lint: lint-go lint-ui ## Formatting, go.mod, vet, staticcheck, the rules in internal/lint, and TypeScript
+
+.PHONY: lint-go
+lint-go: vet lint-rules
 	go mod tidy -diff
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 		[ -z "$$unformatted" ] || { echo "gofmt -w these:"; echo "$$unformatted"; exit 1; }

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// ciGoal is the time within which CI runs suites that are outdated only by other code.
+	ciGoal = 30 * time.Minute
+	// ciLimit is the time by which any suite must have ended, a little before CI is cut off.
+	ciLimit = 85 * time.Minute
+)
+
+// status compares the record of a suite with the sources.
+type status struct {
+	suite
+	entry
+	present stamp
+}
+
+func (c *checkout) statusOf(s suite) (status, error) {
+	entries, err := c.readRecord()
+	if err != nil {
+		return status{}, err
+	}
+	st := status{suite: s, entry: entries[s.name]}
+	st.Suite = s.name
+	st.present, err = c.stampOf(s)
+	return st, err
+}
+
+func (s status) current() bool { return s.Passed != nil && s.Passed.stamp == s.present }
+
+func (s status) resumable() bool { return s.Begun != nil && s.Begun.Own == s.present.Own }
+
+// required reports whether CI fails without a pass of the suite.
+func (s status) required() bool {
+	if s.Passed == nil {
+		return s.when == fromTheStart
+	}
+	return s.when != byHand && s.Passed.Own != s.present.Own
+}
+
+func (s status) duration() time.Duration {
+	if s.Passed == nil {
+		return s.estimate
+	}
+	return time.Duration(s.Passed.Seconds) * time.Second
+}
+
+func (s status) String() string {
+	switch {
+	case s.Passed == nil:
+		return "OUTDATED: no pass on record"
+	case s.current():
+		return "current: passed on " + s.Passed.Date
+	case s.Passed.Own != s.present.Own:
+		return "OUTDATED: its own code has changed since its pass on " + s.Passed.Date
+	}
+	return "OUTDATED: other code has changed since its pass on " + s.Passed.Date
+}
+
+// statuses returns those of all suites in the order in which they run: the required ones, the others that CI may
+// run, and the rest. Among equals the oldest pass comes first.
+func (c *checkout) statuses() (all []status, _ error) {
+	for _, s := range c.suites {
+		st, err := c.statusOf(s)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, st)
+	}
+	rank := func(s status) int {
+		return slices.Index([]bool{s.required(), s.when != byHand, true}, true)
+	}
+	date := func(s status) string { return cmp.Or(s.Passed, &run{}).Date }
+	slices.SortStableFunc(all, func(a, b status) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(date(a), date(b)))
+	})
+	return all, nil
+}
+
+// report prints a line for each suite, the outdated ones last.
+func (c *checkout) report() error {
+	all, err := c.statuses()
+	for _, current := range []bool{true, false} {
+		for _, s := range all {
+			if s.current() == current {
+				fmt.Fprintf(c.out, "suites: %-12s %3.0f min  %s\n", "e2e-"+s.name, s.duration().Minutes(), s)
+			}
+		}
+	}
+	return err
+}
+
+// runOutdated runs the outdated suites that choose accepts. One that fails does not stop the others.
+func (c *checkout) runOutdated(choose func(status) (bool, error)) error {
+	all, failures := c.statuses()
+	for _, s := range slices.DeleteFunc(all, status.current) {
+		chosen, err := choose(s)
+		if chosen {
+			err = c.runSuite(s.suite)
+		}
+		failures = errors.Join(failures, err)
+	}
+	return failures
+}
+
+// inCI chooses the suites for a run of CI.
+func inCI(began time.Time) func(status) (bool, error) {
+	return func(s status) (bool, error) {
+		end := time.Since(began) + s.duration()
+		if !s.required() {
+			return s.when != byHand && end <= ciGoal, nil
+		}
+		if end > ciLimit {
+			return false, fmt.Errorf("no time is left for %s (want `make e2e-%[1]s`, and a commit of %s)", s.name,
+				recordFile)
+		}
+		return true, nil
+	}
+}

@@ -185,7 +185,8 @@ func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Rea
 		try(nil, s.Network.FloatingIPs.Delete(ctx, caller, floating, nil))
 	}
 	for port, from := range d.allocate { // a port cannot get two of one network
-		f := networks.FloatingIP{Resource: networks.Resource{Description: slot.Mark()}, NetworkID: from, PortID: port}
+		f := networks.FloatingIP{Resource: networks.Resource{Description: slot.Mark()}, NetworkID: from, PortID: port,
+			HomePortID: port}
 		try(s.Network.FloatingIPs.Create(ctx, caller, []network.Creation[networks.FloatingIPSpec]{
 			{Spec: networks.FloatingIPSpec{FloatingIP: f}, Given: network.Given{"port_id"}}}))
 	}

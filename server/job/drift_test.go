@@ -2,6 +2,7 @@ package job
 
 import (
 	"fmt"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -132,5 +133,34 @@ func TestDriftAfterThePlanCostsNoDisk(t *testing.T) {
 		c.pass(time.Minute)
 		c.order(jobs.Promote)
 		require.Equal(t, first, c.instance(0).ID)
+	})
+}
+
+func TestFloatingIPOfADeletedPortStaysWithItsSlot(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.addPublic()
+		spec := shopOf(2)
+		spec.Groups[0].Networks[0].FloatingIP = "public"
+		c.settle(spec)
+		addresses := c.floatingIPs()
+		deletePorts := func() {
+			for _, slot := range c.slots() {
+				require.NoError(t, c.Network.Ports.Delete(c.ctx, alice, slot.Ports[0], nil))
+			}
+			c.pass(time.Minute)
+		}
+		deletePorts()
+		c.run(spec)
+		c.wait()
+		require.Equal(t, addresses, c.floatingIPs())
+
+		c.stopAndWait(api.StopOptions{})
+		_, err := c.Network.FloatingIPs.Update(c.ctx, alice, addresses[0], network.Change[networks.FloatingIPSpec]{
+			Apply: func(s *networks.FloatingIPSpec) { s.FloatingIP.PortID, s.FloatingIP.FixedIP = "", netip.Addr{} }})
+		require.NoError(t, err)
+		deletePorts()
+		c.stopAndWait(api.StopOptions{Purge: true})
+		require.NotNil(t, networks.GetFloatingIP(c.core.Stale(), addresses[0]), "a user has taken it")
+		require.Nil(t, networks.GetFloatingIP(c.core.Stale(), addresses[1]))
 	})
 }

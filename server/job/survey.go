@@ -112,6 +112,11 @@ func (s *survey) lose(slot *jobs.Slot, format string, args ...any) {
 	}
 }
 
+// hasFloatingIP reports whether a port of a slot has a floating IP, or has left one for its successor.
+func hasFloatingIP(rd state.Reader, slot *jobs.Slot, port structs.PortID) bool {
+	return len(slices.Collect(networks.PortFloatingIPs(rd, port))) > 0 || len(slot.FloatingIPs(rd, port)) > 0
+}
+
 // need adds what a slot lacks to the demand.
 func (s *survey) need(rd state.Reader, slot *jobs.Slot, flavor *instances.Flavor, regular bool) {
 	d, has := &s.needs, &instances.Flavor{}
@@ -125,8 +130,7 @@ func (s *survey) need(rd state.Reader, slot *jobs.Slot, flavor *instances.Flavor
 	d.MemoryMiB += max(0, flavor.MemoryMiB-has.MemoryMiB)
 	d.ports += int64(max(0, len(s.Networks)-len(slot.Ports)))
 	for i, n := range s.Networks {
-		if n.FloatingFrom != "" && regular &&
-			(i >= len(slot.Ports) || len(slices.Collect(networks.PortFloatingIPs(rd, slot.Ports[i]))) == 0) {
+		if n.FloatingFrom != "" && regular && (i >= len(slot.Ports) || !hasFloatingIP(rd, slot, slot.Ports[i])) {
 			d.floatingIPs++
 		}
 	}

@@ -57,19 +57,31 @@ func align(tx *state.Txn, j *Job, s Slot) {
 // lingers reports whether clients may know the slot's addresses from DNS.
 func (s *Slot) lingers() bool { return s.Linger || len(s.Ports) > 0 && s.rank() != networks.RankNone }
 
+// FloatingIPs returns the floating IPs that a slot owns for one of its ports. If another API has deleted the
+// port, they lead nowhere.
+func (s *Slot) FloatingIPs(r state.Reader, port structs.PortID) []*networks.FloatingIP {
+	all := networks.PortFloatingIPs(r, port)
+	if networks.GetPort(r, port) == nil {
+		all = state.Where(networks.ProjectFloatingIPs(r, s.ProjectID), func(f *networks.FloatingIP) bool {
+			return f.HomePortID == port && len(slices.Collect(networks.Forwardings(r, f.ID))) == 0
+		})
+	}
+	return slices.Collect(state.Where(all, func(f *networks.FloatingIP) bool { return f.Description == s.Mark() }))
+}
+
 // deletePorts deletes the ports of a slot with its floating IPs, except for those that an instance has.
 func deletePorts(tx *state.Txn, s *Slot, now structs.Time) {
 	for _, id := range s.Ports {
 		p := networks.GetPort(tx, id)
-		if p == nil || p.DeviceID != "" {
+		if p != nil && p.DeviceID != "" {
 			continue
 		}
-		for _, f := range slices.Collect(networks.PortFloatingIPs(tx, id)) {
-			if f.Description == s.Mark() {
-				networks.DeleteFloatingIP(tx, f)
-			}
+		for _, f := range s.FloatingIPs(tx, id) {
+			networks.DeleteFloatingIP(tx, f)
 		}
-		networks.ReleasePort(tx, p, true, now)
+		if p != nil {
+			networks.ReleasePort(tx, p, true, now)
+		}
 	}
 	s.Ports = nil
 }
@@ -77,13 +89,12 @@ func deletePorts(tx *state.Txn, s *Slot, now structs.Time) {
 // takePorts replaces the ports of a slot. Its floating IPs move from a port that goes to the one in its place.
 func (s *Slot) takePorts(tx *state.Txn, ports []*networks.Port, now structs.Time) {
 	for i, id := range s.Ports[:min(len(s.Ports), len(ports))] {
-		if old := networks.GetPort(tx, id); old == nil || old.DeviceID != "" || !keepsGuests(tx) {
+		old := networks.GetPort(tx, id)
+		if (old != nil && old.DeviceID != "") || !keepsGuests(tx) {
 			continue
 		}
-		for _, f := range slices.Collect(networks.PortFloatingIPs(tx, id)) {
-			if f.Description == s.Mark() {
-				networks.MoveFloatingIP(tx, f, ports[i].ID, now)
-			}
+		for _, f := range s.FloatingIPs(tx, id) {
+			networks.MoveFloatingIP(tx, f, ports[i].ID, now)
 		}
 	}
 	deletePorts(tx, s, now)

@@ -27,6 +27,9 @@ type FloatingIP struct {
 	PortID   structs.PortID   `codec:"port,omitempty"`
 	FixedIP  netip.Addr       `codec:"fixed,omitempty"`
 	RouterID structs.RouterID `codec:"router,omitempty"`
+	// HomePortID is the port for which a job has allocated it. It outlasts that port, and ends when a user
+	// changes PortID.
+	HomePortID structs.PortID `codec:"home,omitempty" since:"16,drop"`
 	// QoSPolicyID limits the bandwidth of the address.
 	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
 }
@@ -303,6 +306,9 @@ var FloatingIPUpdate = fsm.RegisterOnce(143, "floating-ip-update",
 		if err := checkFloatingRecord(tx, old, f); err != nil {
 			return nil, err
 		}
+		if old.PortID != f.PortID {
+			f.HomePortID = ""
+		}
 		if old.PortID != f.PortID || old.FixedIP != f.FixedIP {
 			if err := associate(tx, f); err != nil {
 				return nil, err
@@ -334,6 +340,9 @@ var FloatingIPDelete = fsm.RegisterOnce(144, "floating-ip-delete",
 func MoveFloatingIP(tx *state.Txn, old *FloatingIP, to structs.PortID, now structs.Time) {
 	f := *old
 	f.PortID, f.FixedIP = to, netip.Addr{}
+	if f.HomePortID != "" {
+		f.HomePortID = to
+	}
 	if associate(tx, &f) == nil {
 		f.changed(now)
 		floatingIPTable.Put(tx, &f)

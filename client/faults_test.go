@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -245,6 +246,28 @@ func TestLostDefinition(t *testing.T) {
 	op := w.finish(w.operate(gone, instances.OpStart))
 	require.Equal(t, instances.OpFailed, op.Status)
 	require.Contains(t, op.Error, "not on this host")
+}
+
+// After a restore, an instance can name volumes that were deleted together with its guest.
+func TestGuestIsMissingThoughItsVolumeIsLost(t *testing.T) {
+	t.Parallel()
+	w, n := steadyWorld(t), newNode(t, "a")
+	h := w.agent(n).hosts[n.id]
+	w.front.mu.Lock()
+	w.front.connections = map[structs.AttachmentID]volumes.ConnectionInfo{"keyless": {RBD: &volumes.RBDInfo{User: "u"}}}
+	w.front.mu.Unlock()
+	for _, disk := range []volumes.GuestDisk{{NoData: true}, {NoData: true, BootIndex: -1}, {External: "keyless"}} {
+		id := w.active(1)[0]
+		work := instances.Work{Instance: w.instance(id), Volumes: []volumes.GuestDisk{disk}}
+		require.Error(t, h.reconcileOne(callContext(t), work, nil, nil), "the list was outdated")
+		require.Equal(t, instances.VMActive, w.instance(id).VM)
+
+		require.NoError(t, n.drv.Driver.Destroy(callContext(t), &driver.DestroyRequest{
+			InstanceRef: driver.InstanceRef{InstanceID: string(id), Generation: 1}, DestroyDisks: true}))
+		err := h.reconcileOne(callContext(t), work, nil, nil)
+		require.Equal(t, disk.NoData, err == nil, "only lost data ends the retries: %v", err)
+		require.Equal(t, instances.PowerNoState, w.untilVM(id, instances.VMStopped).Power)
+	}
 }
 
 // The list of guests can be outdated when the cluster answers. Changes in between must not be

@@ -15,7 +15,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -269,16 +268,8 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 	if st == nil {
 		var err error
 		st, err = h.runner.Recover(ctx, runner.SpecOf(w), w)
-		// ErrConflict: the guest has left this host at a generation that a restored state lacks.
-		// The root volume is lost if the guest was deleted after the backup.
-		gone := errors.Is(err, driver.ErrConflict) || (err != nil && slices.ContainsFunc(w.Volumes, isLostRoot))
-		if errors.Is(err, driver.ErrNotFound) || (gone && h.lacksGuest(ctx, ins.ID)) {
-			h.observe(instances.InstanceSync{InstanceID: ins.ID, Generation: ins.Generation, Missing: true,
-				Reason: "the hypervisor has neither the guest nor its disks"})
-			return nil
-		}
 		if err != nil {
-			return fmt.Errorf("cannot recover instance %s: %w", ins.ID, err)
+			return h.reportMissing(ins, err)
 		}
 		h.lease.noteStopped(ins.ID, false)
 	}
@@ -297,9 +288,35 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 	return nil
 }
 
-func isLostRoot(d volumes.GuestDisk) bool { return d.NoData && d.BootIndex == 0 }
+// reportMissing reports a guest whose recovery has failed with cause, and returns an error if a retry may help.
+// After a restore, the guest may have been deleted together with a volume or image that the recovery needs.
+func (h *Host) reportMissing(ins *instances.Instance, cause error) error {
+	missing := instances.InstanceSync{InstanceID: ins.ID, Generation: ins.Generation, Missing: true,
+		Reason: "the hypervisor has neither the guest nor its disks"}
+	err := fmt.Errorf("cannot recover instance %s: %w", ins.ID, cause)
+	if !errors.Is(cause, driver.ErrNotFound) && !h.lacksGuest(ins.ID) {
+		return err
+	}
+	// ErrConflict: the guest has left this host at a generation that a restored state lacks.
+	if errors.Is(cause, driver.ErrNotFound) || errors.Is(cause, driver.ErrConflict) {
+		h.observe(missing)
+		return nil
+	}
+	missing.Reason = "the hypervisor does not have the guest, and its recovery has failed"
+	if ins.Power != instances.PowerNoState {
+		h.observe(missing)
+	}
+	if structs.IsKind(cause, structs.KindInvalid) { // such as a lost volume
+		h.c.logger.Warn("guest is missing", "host", h.cfg.Name, "error", err)
+		return nil
+	}
+	return err
+}
 
-func (h *Host) lacksGuest(ctx context.Context, id structs.InstanceID) bool {
+// lacksGuest has a timeout of its own, because a recovery can use up that of its caller.
+func (h *Host) lacksGuest(id structs.InstanceID) bool {
+	ctx, cancel := context.WithTimeout(h.ctx, driverTimeout)
+	defer cancel()
 	_, err := h.driver.Inspect(ctx, string(id))
 	return errors.Is(err, driver.ErrNotFound)
 }

@@ -60,11 +60,17 @@ func (all *downloads) limitDeleted(r state.Reader, limit int64) {
 		case i < 0 || kept[o.Pieces[i].Blob]:
 		case o.Size > limit:
 			d.cancel()
+			all.remove(d) // or a later call could give it the room of one that goes on
 		default:
 			kept[o.Pieces[i].Blob] = true
 			limit -= o.Size
 		}
 	}
+}
+
+func (all *downloads) remove(d *download) {
+	delete(all.running, d)
+	all.bytes -= d.object.Size
 }
 
 // Close implements io.Closer.
@@ -79,11 +85,10 @@ func (s *Service) forgetDownload(d *download) {
 	defer s.mu.Unlock()
 	project := d.object.Bucket.ProjectID
 	all := s.downloads[project]
-	if all == nil || !all.running[d] { // it was closed before
+	if all == nil || !all.running[d] { // it was closed or cancelled before
 		return
 	}
-	delete(all.running, d)
-	all.bytes -= d.object.Size
+	all.remove(d)
 	if len(all.running) == 0 {
 		delete(s.downloads, project)
 	}

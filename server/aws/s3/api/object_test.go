@@ -486,6 +486,11 @@ func TestDownloadsOfDeletedObjectsAreBoundedByTheQuota(t *testing.T) {
 		t.Cleanup(func() { _ = data.Close() })
 		readers = append(readers, data)
 	}
+	for range 50 { // each applies the limit again
+		data, _, err := c.service.Open(t.Context(), c.owner.Caller, "box", "k")
+		require.NoError(t, err)
+		require.NoError(t, data.Close())
+	}
 	completes := func(r io.Reader) bool {
 		_, err := io.Copy(io.Discard, r)
 		return err == nil

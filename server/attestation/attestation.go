@@ -3,6 +3,7 @@ package attestation
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -36,7 +37,22 @@ type Keeper struct {
 
 // Run verifies hosts until ctx ends.
 func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
-	duty.Loop{Every: time.Second}.Run(ctx, func(*duty.Round) error { return k.round(ctx, l) })
+	duty.Loop{Every: time.Second}.Run(ctx, func(*duty.Round) error {
+		if err := k.round(ctx, l); err != nil {
+			return err
+		}
+		return failedAttempt(l.Stale())
+	})
+}
+
+// failedAttempt returns the error of the first host whose last attempt has brought no verdict.
+func failedAttempt(r state.Reader) error {
+	for h := range instances.Hosts(r) {
+		if h.Status != instances.HostDown && h.Attestation != nil && h.Attestation.Error != "" {
+			return fmt.Errorf("verify host %s: %s", h.Name, h.Attestation.Error)
+		}
+	}
+	return nil
 }
 
 // round verifies the hosts that are due.

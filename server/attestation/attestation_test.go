@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
@@ -60,6 +61,7 @@ func TestOnlyAVerdictSetsTheTrait(t *testing.T) {
 	kept := is(instances.Trusted, instances.TraitTrusted)
 	require.Equal(t, first.Expires, kept.Expires)
 	require.Equal(t, "no answer", kept.Error)
+	dutytest.Fails(t, "verify host h: no answer", func(ctx context.Context) { k.Run(ctx, core) })
 	for _, at := range []structs.Time{first.Expires - 1, first.Expires} {
 		is(instances.Trusted, instances.TraitTrusted)
 		require.NoError(t, fsmtest.Propose(core, commands.AttestationExpire,
@@ -70,6 +72,7 @@ func TestOnlyAVerdictSetsTheTrait(t *testing.T) {
 	failure = nil
 	require.NoError(t, k.round(t.Context(), core))
 	is(instances.Trusted, instances.TraitTrusted)
+	require.NoError(t, failedAttempt(core.Stale()))
 	register("second")
 	is(instances.Unknown)
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -205,4 +206,15 @@ func TestImageCachingEvents(t *testing.T) {
 		require.Equal(t, []any{host, i + 1, 2, []any{"a"}, []any{"b"}},
 			[]any{data["host"], data["index"], data["total"], data["images_cached"], data["images_failed"]})
 	}
+}
+
+func TestFailedAuditShowsInItsDuty(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	w.script("host create")
+	auditor := NewAuditor(AuditConfig{Period: instances.UsagePeriod{Unit: instances.UsageHour}})
+	dutytest.Fails(t, "does not lead", func(ctx context.Context) {
+		defer auditor.Start(ctx, &failing{Core: w.core})()
+		<-ctx.Done()
+	})
 }

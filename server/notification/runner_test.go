@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -326,4 +327,17 @@ func TestRouteEvents(t *testing.T) {
 	require.True(t, (&Route{}).wants("flavor.update"))
 	require.Error(t, CheckPattern("instance.["))
 	require.NoError(t, CheckPattern("*.error"))
+}
+
+func TestFailingSinkShowsInItsDuty(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	w.script("host create")
+	sink := &memory{name: "m"}
+	sink.set(func(string) error { return errors.New("no answer") })
+	dutytest.Fails(t, "sink memory.m: no answer", func(ctx context.Context) {
+		defer w.runner(nil, sink).Start(ctx, w.core)()
+		w.renames(1, 1)
+		<-ctx.Done()
+	})
 }

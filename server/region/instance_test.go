@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -203,6 +204,9 @@ func TestLostAnswers(t *testing.T) {
 	require.Equal(t, 5, east.pointers())
 	orders := slices.Collect(regions.Orders(east.Core.Stale()))
 	require.Len(t, orders, 4)
+	dutytest.Fails(t, "create instances in other regions: ", func(ctx context.Context) {
+		east.Service.KeepPointers(ctx, east.Core, hclog.NewNullLogger())
+	})
 
 	west.mute.Store(false)
 	west.deaf.Store(false)

@@ -16,10 +16,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws/ec2/bundle"
 	"github.com/kilonova-cloud/kilonova/server/aws/ec2/bundle/bundletest"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
@@ -50,7 +52,7 @@ func (c importing) finish() {
 	require.Eventually(c.t, func() bool {
 		var servers sync.WaitGroup
 		for range 2 {
-			servers.Go(func() { c.o.advanceImports(c.t.Context()) })
+			servers.Go(func() { _ = c.o.advanceImports(c.t.Context()) })
 		}
 		servers.Wait()
 		c.work()
@@ -158,4 +160,12 @@ func TestRegisterBundle(t *testing.T) {
 	c.ok(c.member, "DeregisterImage", "ImageId", ids["foreign"])
 	require.Equal(t, fmt.Sprintf("%x", sha512.Sum512(disk)), c.ownImages()[0].SHA512)
 	c.ok(c.member, "RunInstances", "ImageId", ids["good"], "InstanceType", "m1.small", "MinCount", "1", "MaxCount", "1")
+}
+
+func TestImportThatCannotAdvanceShowsInItsDuty(t *testing.T) {
+	c := newImporting(t)
+	c.put("disk", isoDisk)
+	c.begin("disk")
+	c.Core.FailReads(structs.Errorf(structs.KindUnavailable, "no leader"))
+	dutytest.Fails(t, "no leader", c.o.RunImports)
 }

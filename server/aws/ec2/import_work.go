@@ -3,6 +3,7 @@ package ec2
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"path"
 	"time"
@@ -79,13 +80,12 @@ func (o *Options) OpenImport(ctx context.Context, source images.ObjectSource) (i
 // RunImports takes imports from step to step until ctx ends. Each step is one batch with the import's record,
 // so any number of servers may run it.
 func (o *Options) RunImports(ctx context.Context) {
-	duty.Loop{Every: time.Second}.Run(ctx, func(*duty.Round) error {
-		o.advanceImports(ctx)
-		return nil
-	})
+	duty.Loop{Every: time.Second}.Run(ctx, func(*duty.Round) error { return o.advanceImports(ctx) })
 }
 
-func (o *Options) advanceImports(ctx context.Context) {
+// advanceImports returns the errors that it could not record in their imports.
+func (o *Options) advanceImports(ctx context.Context) error {
+	var errs []error
 	for seen := range ec2s.Imports(o.Core.Stale()) {
 		c := &call{Options: o, ctx: ctx, project: seen.ProjectID}
 		if !seen.EndedAt.IsZero() && c.now() < seen.EndedAt.Add(keepImports) {
@@ -108,9 +108,10 @@ func (o *Options) advanceImports(ctx context.Context) {
 				return err
 			})
 		}
-		if err := duty.Guard(ctx, func() error { return step(c.advance) }); err != nil && !mayPass(err) {
+		err := duty.Guard(ctx, func() error { return step(c.advance) })
+		if err != nil && !mayPass(err) {
 			// If this fails, the next round meets the same error.
-			_ = step(func(i *ec2s.Import) error {
+			err = step(func(i *ec2s.Import) error {
 				if i.Failure != "" { // it cannot remove what it has made
 					i.EndedAt = c.now()
 				} else {
@@ -119,7 +120,11 @@ func (o *Options) advanceImports(ctx context.Context) {
 				return nil
 			})
 		}
+		if err != nil && !structs.IsChanged(err) { // another server was faster
+			errs = append(errs, fmt.Errorf("import of image %s: %w", seen.ImageID, err))
+		}
 	}
+	return errors.Join(errs...)
 }
 
 // mayPass reports whether an error is of the cluster and not of the request.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -180,6 +181,7 @@ func TestDeleteWhileCinderIsDown(t *testing.T) {
 	w.core.Drive(w.step)
 	w.round(time.Hour)
 	require.True(t, w.instance(id).Deleted())
+	dutytest.Fails(t, "of instance "+string(id), w.client.NewKeeper(w.core).Round)
 	w.server.Fail, w.keeper = nil, w.client.NewKeeper(w.core)
 	w.rest()
 	w.requireCinder("available")

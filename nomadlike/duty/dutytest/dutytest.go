@@ -1,0 +1,27 @@
+// Package dutytest checks that a duty shows its errors.
+package dutytest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gauges/gaugestest"
+)
+
+// Fails runs a duty until the status has an error that contains text, and the metrics show the failure.
+func Fails(t *testing.T, text string, run func(context.Context)) {
+	t.Helper()
+	runner := &duty.Runner{Logger: hclog.NewNullLogger()}
+	stop := duty.Go(runner.ForLeader(t.Context(), "test"), run)
+	defer stop()
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		require.Contains(t, runner.Status()[0].LastErr, text)
+		require.Regexp(t, `duty_failing\{duty="test"\} [1-9]`, gaugestest.Lines(runner))
+	}, time.Minute, 5*time.Millisecond)
+}

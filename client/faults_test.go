@@ -258,12 +258,15 @@ func TestGuestIsMissingThoughItsVolumeIsLost(t *testing.T) {
 	w.front.mu.Unlock()
 	for _, disk := range []volumes.GuestDisk{{NoData: true}, {NoData: true, BootIndex: -1}, {External: "keyless"}} {
 		id := w.active(1)[0]
-		work := instances.Work{Instance: w.instance(id), Volumes: []volumes.GuestDisk{disk}}
+		work := instances.Work{Instance: w.instance(id), Volumes: []volumes.GuestDisk{disk}, FromBackup: true}
 		require.Error(t, h.reconcileOne(callContext(t), work, nil, nil), "the list was outdated")
 		require.Equal(t, instances.VMActive, w.instance(id).VM)
 
 		require.NoError(t, n.drv.Driver.Destroy(callContext(t), &driver.DestroyRequest{
 			InstanceRef: driver.InstanceRef{InstanceID: string(id), Generation: 1}, DestroyDisks: true}))
+		work.FromBackup = false
+		require.Error(t, h.reconcileOne(callContext(t), work, nil, nil), "without a restore it is tried again")
+		work.FromBackup = true
 		err := h.reconcileOne(callContext(t), work, nil, nil)
 		require.Equal(t, disk.NoData, err == nil, "only lost data ends the retries: %v", err)
 		require.Equal(t, instances.PowerNoState, w.untilVM(id, instances.VMStopped).Power)

@@ -269,7 +269,7 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 		var err error
 		st, err = h.runner.Recover(ctx, runner.SpecOf(w), w)
 		if err != nil {
-			return h.reportMissing(ins, err)
+			return h.reportMissing(w, err)
 		}
 		h.lease.noteStopped(ins.ID, false)
 	}
@@ -290,7 +290,8 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 
 // reportMissing reports a guest whose recovery has failed with cause, and returns an error if a retry may help.
 // After a restore, the guest may have been deleted together with a volume or image that the recovery needs.
-func (h *Host) reportMissing(ins *instances.Instance, cause error) error {
+func (h *Host) reportMissing(w instances.Work, cause error) error {
+	ins := w.Instance
 	missing := instances.InstanceSync{InstanceID: ins.ID, Generation: ins.Generation, Missing: true,
 		Reason: "the hypervisor has neither the guest nor its disks"}
 	err := fmt.Errorf("cannot recover instance %s: %w", ins.ID, cause)
@@ -301,6 +302,9 @@ func (h *Host) reportMissing(ins *instances.Instance, cause error) error {
 	if errors.Is(cause, driver.ErrNotFound) || errors.Is(cause, driver.ErrConflict) {
 		h.observe(missing)
 		return nil
+	}
+	if !w.FromBackup { // its disks may be intact, and a job would replace a guest that is missing
+		return err
 	}
 	missing.Reason = "the hypervisor does not have the guest, and its recovery has failed"
 	if ins.Power != instances.PowerNoState {

@@ -440,6 +440,7 @@ func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, ho
 	w := instances.Work{Operation: op, Instance: ins, Interfaces: instances.InterfacesOn(r, ins.ID, host)}
 	w.SetHardware(r, host)
 	w.Slot = jobs.ForHost(r, ins)
+	w.FromBackup = op == nil && ins.FromBackup(r)
 	if u := identities.GetUser(r, ins.UserID); u != nil {
 		w.UserName = u.Name
 	}

@@ -85,6 +85,8 @@ type Work struct {
 	ProjectName string `codec:"pn,omitempty"`
 	// Slot is nil unless the instance belongs to a job.
 	Slot *GuestSlot `codec:"slot,omitempty"`
+	// FromBackup says that the instance is older than the last restore of the state. Only a reconciliation has it.
+	FromBackup bool `codec:"restored,omitempty"`
 }
 
 // Interface connects an instance to a network through a port.

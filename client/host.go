@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
@@ -88,7 +89,8 @@ func newHost(c *Client, cfg HostConfig) *Host {
 		}, Logger: c.logger.With("host", cfg.Name)})
 	h.loadLease()
 	h.ctx, h.stop = context.WithCancel(c.ctx)
-	h.lease.ended, h.origins.dir = h.logLeaseEnd, cfg.GuestDir
+	h.lease.ended = h.logLeaseEnd
+	h.origins.notes = notes.Open(cfg.GuestDir)
 	return h
 }
 

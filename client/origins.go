@@ -3,33 +3,23 @@ package client
 import (
 	"cmp"
 	"errors"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
-// origins keeps an instances.GuestOrigin for each guest, in a file that is named after its instance.
-// A new file is not synced, because builds wait for it. A guest without one is an orphan of unknown origin.
-type origins struct {
-	dir string // "" keeps nothing
-	// unused has the time since which prune has found no guest for a file. The clock of files may jump.
-	unused map[string]time.Time
-}
+// origins keeps an instances.GuestOrigin for each guest, in a note that is named after its instance.
+// A guest without one is an orphan of unknown origin.
+type origins struct{ notes *notes.Folder }
 
 // originGrace keeps the origin of a guest whose work arrived after the guests were listed.
 const originGrace = 10 * time.Minute
 
-func (o *origins) path(id structs.InstanceID) string {
-	return filepath.Join(o.dir, filepath.Base(string(id)))
-}
-
-// arrivalSuffix marks the file with the instances.Arrival of a guest.
+// arrivalSuffix marks the note with the instances.Arrival of a guest.
 const arrivalSuffix = ".arrival"
 
 // arrivalGrace is longer than a live migration may take.
@@ -52,42 +42,33 @@ func (o *origins) write(w instances.Work) (err error) {
 		origin.Slot = old.Slot
 	}
 	if !reflect.DeepEqual(old, origin) {
-		err = o.save(o.path(ins.ID), origin)
+		err = o.save(string(ins.ID), origin)
 	}
 	switch {
 	case w.Operation == nil || op.Kind == instances.OpBuild:
 	case op.Kind == instances.OpLiveMigrate && op.Step == instances.StepPrepare:
 		guest := instances.Guest{InstanceID: ins.ID, Generation: op.Generation, Origin: origin}
 		arrival := &instances.Arrival{Guest: guest, Index: op.CreateIndex}
-		err = errors.Join(err, o.save(o.path(ins.ID)+arrivalSuffix, arrival))
+		err = errors.Join(err, o.save(string(ins.ID)+arrivalSuffix, arrival))
 	default:
 		o.endArrival(ins.ID)
 	}
 	return err
 }
 
-func (o *origins) save(path string, record any) error {
+func (o *origins) save(name string, record any) error {
 	data, err := structs.Encode(record)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(path); err == nil {
-		return atomicfile.Write(path, data, 0o600)
-	}
-	// A first record is not synced, because all work of the host would wait for the disk at each create.
-	return errors.Join(os.MkdirAll(o.dir, 0o700), os.WriteFile(path, data, 0o600))
+	return o.notes.Add(name, data)
 }
 
 // arrivals returns the guests that live migrations may yet bring.
 func (o *origins) arrivals() (all []instances.Arrival) {
-	files, _ := os.ReadDir(o.dir) // it is missing before the first guest
-	for _, f := range files {
-		if !strings.HasSuffix(f.Name(), arrivalSuffix) {
-			continue
-		}
+	for _, name := range o.notes.Names() {
 		var a instances.Arrival
-		data, err := os.ReadFile(filepath.Join(o.dir, f.Name()))
-		if err == nil && structs.Decode(data, &a) == nil {
+		if strings.HasSuffix(name, arrivalSuffix) && structs.Decode(o.notes.Read(name), &a) == nil {
 			all = append(all, a)
 		}
 	}
@@ -96,18 +77,17 @@ func (o *origins) arrivals() (all []instances.Arrival) {
 
 // endArrival records that a guest has arrived, or never will.
 func (o *origins) endArrival(id structs.InstanceID) {
-	if o.dir != "" {
-		_ = os.Remove(o.path(id) + arrivalSuffix) // prune removes what is left
-	}
+	o.notes.Remove(string(id) + arrivalSuffix)
 }
 
-// read returns nil for a missing or damaged file.
+// read returns nil for a missing or damaged note.
 func (o *origins) read(id structs.InstanceID) *instances.GuestOrigin {
-	if o.dir == "" {
+	data := o.notes.Read(string(id))
+	if data == nil {
 		return nil
 	}
 	origin := new(instances.GuestOrigin)
-	if data, err := os.ReadFile(o.path(id)); err != nil || structs.Decode(data, origin) != nil {
+	if structs.Decode(data, origin) != nil {
 		return nil
 	}
 	return origin
@@ -115,7 +95,6 @@ func (o *origins) read(id structs.InstanceID) *instances.GuestOrigin {
 
 // prune removes the origins of guests that the host does not have.
 func (o *origins) prune(guests []instances.Guest) {
-	files, _ := os.ReadDir(o.dir) // it is missing before the first guest
 	has := map[string]bool{}
 	for _, g := range guests {
 		has[string(g.InstanceID)] = true
@@ -123,26 +102,17 @@ func (o *origins) prune(guests []instances.Guest) {
 	for _, a := range o.arrivals() {
 		has[string(a.Guest.InstanceID)] = true
 	}
-	before := o.unused
-	o.unused = map[string]time.Time{}
-	for _, f := range files {
-		if has[f.Name()] {
-			continue
+	o.notes.Prune(has, func(name string) time.Duration {
+		if strings.HasSuffix(name, arrivalSuffix) {
+			return arrivalGrace
 		}
-		grace := originGrace
-		if strings.HasSuffix(f.Name(), arrivalSuffix) {
-			grace = arrivalGrace
-		}
-		o.unused[f.Name()] = cmp.Or(before[f.Name()], time.Now())
-		if time.Since(o.unused[f.Name()]) > grace {
-			_ = os.Remove(filepath.Join(o.dir, f.Name())) // the next reconciliation tries again
-		}
-	}
+		return originGrace
+	})
 }
 
 // keepOrigin records the instance of a piece of work.
 func (h *Host) keepOrigin(w instances.Work) {
-	if h.origins.dir == "" || w.Instance == nil {
+	if h.cfg.GuestDir == "" || w.Instance == nil {
 		return
 	}
 	if err := h.origins.write(w); err != nil {

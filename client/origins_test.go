@@ -7,13 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestOriginKeepsWhatARestoreHasLost(t *testing.T) {
 	t.Parallel()
-	o := &origins{dir: t.TempDir()}
+	o := &origins{notes.Open(t.TempDir())}
 	imageAfter := func(kind instances.OperationKind, history uint64, image structs.ImageID) structs.ImageID {
 		require.NoError(t, o.write(instances.Work{Instance: &instances.Instance{ID: "vm"},
 			Operation: &instances.Operation{Kind: kind},
@@ -29,7 +30,7 @@ func TestOriginKeepsWhatARestoreHasLost(t *testing.T) {
 func TestArrivalLastsFromThePreparationToTheNextStep(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o := &origins{dir: t.TempDir()}
+		o := &origins{notes.Open(t.TempDir())}
 		w := instances.Work{Instance: &instances.Instance{ID: "vm", Name: "db"},
 			Operation: &instances.Operation{Kind: instances.OpLiveMigrate}}
 		w.Operation.Step = instances.StepPrepare

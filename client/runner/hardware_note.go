@@ -2,17 +2,13 @@ package runner
 
 import (
 	"encoding/json"
-	"errors"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
-	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
-// A host notes the processors, pages and devices of each guest in a file, because drivers do not report
+// A host notes the processors, pages and devices of each guest, because drivers do not report
 // them and a restored state may not know the guest. Without a note, the hardware counts as unknown.
 
 // SetTopology says whether the host has hardware to assign. Only then does the runner write notes.
@@ -35,13 +31,15 @@ func (j *job) noteHardware(step instances.StepName) error {
 	default:
 		return nil
 	}
-	text, err := json.Marshal(j.work.Hardware.For(flavor))
+	assigned := j.work.Hardware.For(flavor)
+	text, err := json.Marshal(assigned)
 	if err != nil {
 		return err
 	}
-	dir := j.r.cfg.HardwareNotes
-	return errors.Join(os.MkdirAll(dir, 0o700),
-		atomicfile.Write(filepath.Join(dir, string(j.work.Instance.ID)), text, 0o600))
+	if assigned == nil { // most guests; nothing of theirs can be given away twice if the note is lost
+		return j.r.hardware.Add(string(j.work.Instance.ID), text)
+	}
+	return j.r.hardware.Write(string(j.work.Instance.ID), text)
 }
 
 // AddHardware sets the hardware of those of the host's guests that have a note, and removes the old notes
@@ -50,22 +48,16 @@ func (r *Runner) AddHardware(guests []instances.Guest) {
 	if !r.notesHardware() {
 		return
 	}
-	byID := map[string]*instances.Guest{}
+	has := map[string]bool{}
 	for i := range guests {
-		byID[string(guests[i].InstanceID)] = &guests[i]
-	}
-	notes, _ := os.ReadDir(r.cfg.HardwareNotes) // a note that cannot be read counts as none
-	for _, note := range notes {
-		path := filepath.Join(r.cfg.HardwareNotes, note.Name())
-		if g := byID[note.Name()]; g != nil {
-			a := &hardware.Assignment{}
-			if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, a) == nil && fits(a, g) {
-				g.Hardware = a
-			}
-		} else if info, err := note.Info(); err == nil && time.Since(info.ModTime()) > scratchAge {
-			_ = os.Remove(path) // the guest of a newer note may be on its way
+		g, a := &guests[i], &hardware.Assignment{}
+		has[string(g.InstanceID)] = true
+		if json.Unmarshal(r.hardware.Read(string(g.InstanceID)), a) == nil && fits(a, g) {
+			g.Hardware = a
 		}
 	}
+	// The guest of a newer note may be on its way.
+	r.hardware.Prune(has, func(string) time.Duration { return scratchAge })
 }
 
 // fits reports whether a note can be that of a guest. It is not if a resize has failed after the note.

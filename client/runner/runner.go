@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -89,6 +90,7 @@ type ImageSource interface {
 // Runner runs one host's instances.
 type Runner struct {
 	hasTopology atomic.Bool
+	hardware    *notes.Folder
 
 	cfg    Config
 	builds chan struct{}
@@ -155,6 +157,7 @@ func New(cfg Config) *Runner {
 	}
 	r := &Runner{cfg: cfg, builds: make(chan struct{}, cfg.MaxBuilds), instances: map[structs.InstanceID]*instance{},
 		progress: map[structs.InstanceID]*instances.MigrationProgress{}, caps: &driver.Capabilities{}}
+	r.hardware = notes.Open(cfg.HardwareNotes)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }

@@ -1,0 +1,189 @@
+// Package notes keeps small records about the guests of a host, for a restored state that does not know them.
+package notes
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+)
+
+// journal is the file with the notes of Add. Each line has a name, the data in Base64, and the data's CRC-32.
+const journal = ".journal"
+
+// Folder has notes by name. Each is a file, or else a line of the journal. A note that cannot be read counts
+// as none. Its methods may be called concurrently.
+type Folder struct {
+	dir string
+
+	mu     sync.Mutex
+	files  map[string]bool
+	lines  map[string][]byte
+	unused map[string]time.Time // since when Prune has found no use for a note; the clock of files may jump
+}
+
+// Open reads a folder, which need not exist. With "" it keeps nothing.
+func Open(dir string) *Folder {
+	f := &Folder{dir: dir, files: map[string]bool{}, lines: map[string][]byte{}}
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if e.Name() == journal {
+			f.readJournal()
+		} else {
+			f.files[e.Name()] = true
+		}
+	}
+	return f
+}
+
+func (f *Folder) path(name string) string { return filepath.Join(f.dir, filepath.Base(name)) }
+
+func (f *Folder) readJournal() {
+	text, _ := os.ReadFile(f.path(journal))
+	for line := range bytes.Lines(text) {
+		var name, encoded string
+		var sum uint32
+		if _, err := fmt.Sscanf(string(line), "%q %s %x", &name, &encoded, &sum); err != nil {
+			continue
+		}
+		data, err := base64.StdEncoding.DecodeString(encoded)
+		if err == nil && crc32.ChecksumIEEE(data) == sum {
+			f.lines[name] = data
+		}
+	}
+}
+
+// appendLine begins with the line break, because a crash may have cut the line before.
+func appendLine(text []byte, name string, data []byte) []byte {
+	return fmt.Appendf(text, "\n%q %s %x", name, base64.StdEncoding.EncodeToString(data), crc32.ChecksumIEEE(data))
+}
+
+// Read returns a note, or nil. The caller must not change it.
+func (f *Folder) Read(name string) []byte {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.files[name] {
+		return f.lines[name]
+	}
+	data, _ := os.ReadFile(f.path(name))
+	return data
+}
+
+// Write stores a note that survives a loss of power.
+func (f *Folder) Write(name string, data []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.write(name, data)
+}
+
+func (f *Folder) write(name string, data []byte) error {
+	if f.dir == "" {
+		return nil
+	}
+	if err := os.MkdirAll(f.dir, 0o700); err != nil {
+		return err
+	}
+	if err := atomicfile.Write(f.path(name), data, 0o600); err != nil {
+		return err
+	}
+	f.files[name] = true
+	delete(f.unused, name)
+	return nil
+}
+
+// Add is Write, but a loss of power can take the first note of a name. That note is only appended to the journal,
+// because a new file would be the largest single cost of a create.
+func (f *Folder) Add(name string, data []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.dir == "" || f.files[name] || f.lines[name] != nil {
+		return f.write(name, data)
+	}
+	if err := os.MkdirAll(f.dir, 0o700); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(f.path(journal), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(appendLine(nil, name, data))
+	if err := errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	f.lines[name] = data
+	return nil
+}
+
+// Names returns the names of all notes, in order.
+func (f *Folder) Names() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.names()
+}
+
+func (f *Folder) names() []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(f.files)), maps.Keys(f.lines))
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Remove removes notes. One that cannot be removed stays for Prune.
+func (f *Folder) Remove(names ...string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.remove(names)
+}
+
+func (f *Folder) remove(names []string) {
+	// The journal comes first: a line that outlasts its file would bring an older note back.
+	if slices.ContainsFunc(names, func(name string) bool { return f.lines[name] != nil }) {
+		kept := maps.Clone(f.lines)
+		for _, name := range names {
+			delete(kept, name)
+		}
+		var text []byte
+		for name, data := range kept {
+			text = appendLine(text, name, data)
+		}
+		if err := atomicfile.Write(f.path(journal), text, 0o600); err != nil {
+			return
+		}
+		f.lines = kept
+	}
+	for _, name := range names {
+		if f.files[name] && os.RemoveAll(f.path(name)) == nil {
+			delete(f.files, name)
+		}
+	}
+}
+
+// Prune removes the notes that all its calls for longer than their grace have found unused.
+func (f *Folder) Prune(used map[string]bool, grace func(name string) time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	before := f.unused
+	f.unused = map[string]time.Time{}
+	var old []string
+	for _, name := range f.names() {
+		since, known := before[name]
+		switch {
+		case used[name]:
+		case !known:
+			f.unused[name] = time.Now()
+		case time.Since(since) > grace(name):
+			old = append(old, name)
+		default:
+			f.unused[name] = since
+		}
+	}
+	f.remove(old)
+}

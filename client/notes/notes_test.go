@@ -1,0 +1,66 @@
+package notes
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestFirstNotesShareOneFileAndLaterOnesWin(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "new")
+	f := Open(dir)
+	for _, name := range []string{"a", "b", "c"} {
+		require.NoError(t, f.Add(name, []byte("first\n"+name)))
+	}
+	entries, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+
+	require.NoError(t, f.Add("b", []byte("second")))
+	require.NoError(t, f.Add("c", []byte("second")))
+	f.Remove("c")
+	for _, f := range []*Folder{f, Open(dir)} {
+		require.Equal(t, []string{"a", "b"}, f.Names())
+		require.Equal(t, "first\na", string(f.Read("a")))
+		require.Equal(t, "second", string(f.Read("b")))
+		require.Nil(t, f.Read("c"))
+	}
+}
+
+func TestCutLineLosesOnlyItsNote(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	whole := appendLine(nil, "a", []byte("kept"))
+	line := appendLine(nil, "b", []byte("cut short"))
+	for n := range line {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, journal), append(whole, line[:n]...), 0o600))
+		require.NoError(t, Open(dir).Add("c", []byte("later")))
+		require.Equal(t, []string{"a", "c"}, Open(dir).Names())
+	}
+}
+
+func TestPruneSparesNotesThatAreUsedOrWrittenAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		for _, name := range []string{"used", "unused", "written"} { // as 3c763d48 stores all notes
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
+		}
+		f := Open(dir)
+		require.NoError(t, f.Add("line", []byte("x")))
+		used := map[string]bool{"used": true}
+		grace := func(string) time.Duration { return time.Minute }
+		f.Prune(used, grace)
+		require.Len(t, f.Names(), 4)
+		time.Sleep(time.Hour)
+		require.NoError(t, f.Add("written", []byte("again")))
+		f.Prune(used, grace)
+		require.Equal(t, []string{"used", "written"}, Open(dir).Names())
+		require.Equal(t, "used", string(f.Read("used")))
+	})
+}

@@ -103,7 +103,10 @@ func TestVMware(t *testing.T) {
 		t.Skip("builds a second binary; needs -long")
 	}
 	t.Parallel()
-	vc, dir := testvcenter.Start(t), t.TempDir()
+	dir := t.TempDir()
+	simulator, err := testvcenter.Build(dir)
+	require.NoError(t, err)
+	vc := testvcenter.Start(t, simulator)
 	f := newVMwareFleet(t, vc, dir)
 	s := newStock(t, f.servers[0], "kilonova-admin")
 	s.quick = true

@@ -34,6 +34,22 @@ import (
 
 const stubborn = "vmware_ostype=" + testvcenter.StubbornOS
 
+// simulator is the program of vCenters.
+var simulator string
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "vcenter")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	simulator, err = testvcenter.Build(dir)
+	if err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
 // lab is a vCenter, and the settings of drivers for it.
 type lab struct {
 	*testvcenter.VCenter
@@ -46,7 +62,7 @@ type lab struct {
 }
 
 func newLab(t testing.TB) *lab {
-	v := testvcenter.Start(t)
+	v := testvcenter.Start(t, simulator)
 	return &lab{VCenter: v, t: t, ctx: t.Context(), settings: v.Settings()}
 }
 
@@ -377,7 +393,7 @@ func TestFailedUploadIsRepeated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	d, spec := l.start("c0"), l.spec()
-	l.RefuseTransfers.Store(true)
+	l.RefuseTransfers()
 	_, err := d.Create(l.ctx, spec)
 	require.ErrorContains(t, err, "cannot upload a disk")
 	require.True(t, driver.Retryable(err))
@@ -386,7 +402,7 @@ func TestFailedUploadIsRepeated(t *testing.T) {
 	require.Equal(t, []string{"", incomplete}, []string{st.OperationID, st.Damage})
 	require.ErrorIs(t, d.Start(l.ctx, new(next(spec))), driver.ErrConflict)
 
-	l.RefuseTransfers.Store(false)
+	l.AllowTransfers()
 	l.create(d, spec)
 	require.NotEmpty(t, l.Content(l.devices(spec.InstanceID, (*types.VirtualDisk)(nil))[0]))
 }
@@ -398,12 +414,12 @@ func TestRefusedExports(t *testing.T) {
 	spec.PowerOn = false
 	l.create(d, spec)
 	move := &driver.MigrateRequest{InstanceRef: next(spec), DiskDir: t.TempDir()}
-	l.RefuseTransfers.Store(true)
+	l.RefuseTransfers()
 	_, err := d.ExportDisks(l.ctx, move)
 	require.ErrorContains(t, err, "404")
 	require.NotContains(t, err.Error(), "/nfc/")
 
-	l.RefuseTransfers.Store(false)
+	l.AllowTransfers()
 	vm, _ := l.vm(spec.InstanceID)
 	devices, err := vm.Device(l.ctx)
 	require.NoError(t, err)

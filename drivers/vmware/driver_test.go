@@ -420,18 +420,9 @@ func TestRefusedExports(t *testing.T) {
 	require.NotContains(t, err.Error(), "/nfc/")
 
 	l.AllowTransfers()
-	vm, _ := l.vm(spec.InstanceID)
-	devices, err := vm.Device(l.ctx)
-	require.NoError(t, err)
-	controller, err := devices.FindDiskController("scsi")
-	require.NoError(t, err)
-	added := devices.CreateDisk(controller, reference{}, "")
-	added.CapacityInKB, added.Backing.(*types.VirtualDiskFlatVer2BackingInfo).Datastore = 1024, nil
-	require.NoError(t, vm.AddDevice(l.ctx, added))
+	l.addDisk(spec.InstanceID)
 	_, err = d.ExportDisks(l.ctx, move)
 	require.ErrorContains(t, err, "added in vCenter")
-	shelve := &driver.SnapshotRequest{InstanceRef: next(spec), Path: filepath.Join(t.TempDir(), "root"), Format: "vmdk"}
-	require.ErrorContains(t, d.Snapshot(l.ctx, shelve), "added in vCenter")
 }
 
 func TestLiveMigrationIsAbortedByAnotherProcess(t *testing.T) {

@@ -28,6 +28,7 @@ type record struct {
 	Operation  string            `json:"operation"`
 	Generation uint64            `json:"generation"`
 	Disks      int               `json:"disks"`      // how many the driver has made
+	DiskUUIDs  []string          `json:"disk_uuids"` // of those disks; see made
 	Ports      map[string]string `json:"ports"`      // port id to MAC address
 	CardModel  string            `json:"card_model"` // the image's hw_vif_model
 }

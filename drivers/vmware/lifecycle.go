@@ -54,6 +54,10 @@ func (d *Driver) build(ctx context.Context, spec *driver.InstanceSpec, root stri
 		if err != nil {
 			return err
 		}
+		g.DiskUUIDs, err = g.madeDisks(ctx)
+		if err != nil {
+			return err
+		}
 		if err := g.resize(ctx, spec); err != nil {
 			return err
 		}
@@ -176,6 +180,9 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 func (c *cluster) removeAll(ctx context.Context, g *guest) (err error) {
 	for g != nil && err == nil {
 		if err := g.cut(ctx); err != nil {
+			return err
+		}
+		if err := g.detachAddedDisks(ctx); err != nil {
 			return err
 		}
 		if err := await(ctx, "delete the VM", g.vm.Destroy); err != nil {

@@ -27,8 +27,12 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) ([
 		if g.power() != driver.PowerShutdown {
 			return conflict("the guest must be off for the export of its disks")
 		}
-		if err := g.checkNoAddedDisk(ctx); err != nil {
+		devices, err := g.vm.Device(ctx)
+		if err != nil {
 			return err
+		}
+		if len(devices.SelectByType((*types.VirtualDisk)(nil))) > g.Disks {
+			return conflict("the VM %s has a disk that was added in vCenter and would stay behind", g.state.Name)
 		}
 		return g.export(ctx, path, false)
 	})
@@ -40,18 +44,6 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) ([
 		return nil, err
 	}
 	return []*driver.DiskFile{{Path: path, Format: diskFormat, Size: info.Size()}}, nil
-}
-
-// checkNoAddedDisk refuses a guest that has more disks than the driver has made, because an export leaves them out.
-func (g *guest) checkNoAddedDisk(ctx context.Context) error {
-	devices, err := g.vm.Device(ctx)
-	if err != nil {
-		return err
-	}
-	if len(devices.SelectByType((*types.VirtualDisk)(nil))) > g.Disks {
-		return conflict("the VM %s has a disk that was added in vCenter and would be lost", g.state.Name)
-	}
-	return nil
 }
 
 // ImportDisks implements driver.Driver.

@@ -194,15 +194,7 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	if req.Format != diskFormat {
 		return driver.Errorf(driver.KindInvalid, "invalid snapshot format %q (want %s)", req.Format, diskFormat)
 	}
-	return d.change(ctx, req.InstanceRef, func(g *guest) error {
-		// A shelve stops the guest, takes a snapshot and deletes the VM. The request does not tell it from others.
-		if g.power() != driver.PowerRunning {
-			if err := g.checkNoAddedDisk(ctx); err != nil {
-				return err
-			}
-		}
-		return g.export(ctx, req.Path, req.Quiesce)
-	})
+	return d.change(ctx, req.InstanceRef, func(g *guest) error { return g.export(ctx, req.Path, req.Quiesce) })
 }
 
 // export writes the root disk to path, which appears when it is whole.
@@ -239,18 +231,31 @@ func (g *guest) export(ctx context.Context, path string, quiesce bool) (err erro
 	return atomicfile.Replace(partial, path)
 }
 
-// removeSnapshots removes those of exports, also of earlier ones that were interrupted, and no others.
-func (g *guest) removeSnapshots(ctx context.Context) error {
+// snapshots returns all of the VM's, parents first.
+func (g *guest) snapshots(ctx context.Context) ([]types.VirtualMachineSnapshotTree, error) {
 	var vm mo.VirtualMachine
 	if err := g.cluster.get(ctx, g.vm.Reference(), &vm, "snapshot"); err != nil || vm.Snapshot == nil {
+		return nil, err
+	}
+	all := vm.Snapshot.RootSnapshotList
+	for i := 0; i < len(all); i++ {
+		all = append(all, all[i].ChildSnapshotList...)
+	}
+	return all, nil
+}
+
+// removeSnapshots removes those of exports, also of earlier ones that were interrupted, and no others.
+func (g *guest) removeSnapshots(ctx context.Context) error {
+	snapshots, err := g.snapshots(ctx)
+	if err != nil {
 		return err
 	}
-	for rest := vm.Snapshot.RootSnapshotList; len(rest) > 0; rest = append(rest[1:], rest[0].ChildSnapshotList...) {
-		if rest[0].Name != snapshotName {
+	for _, s := range snapshots {
+		if s.Name != snapshotName {
 			continue
 		}
 		if err := await(ctx, "remove a snapshot", func(ctx context.Context) (*object.Task, error) {
-			return g.vm.RemoveSnapshot(ctx, rest[0].Snapshot.Value, false, new(true))
+			return g.vm.RemoveSnapshot(ctx, s.Snapshot.Value, false, new(true))
 		}); err != nil {
 			return err
 		}

@@ -1,0 +1,104 @@
+package vmware
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/vmware/govmomi/object"
+	"github.com/vmware/govmomi/vim25/mo"
+	"github.com/vmware/govmomi/vim25/types"
+)
+
+// made reports whether the driver has made one of a VM's disks. The records of an incomplete import and
+// of an earlier release have no UUIDs. Their disks are known by place: the first units of SCSI bus 0.
+func (r record) made(devices object.VirtualDeviceList, disk *types.VirtualDevice) bool {
+	if len(r.DiskUUIDs) > 0 {
+		return slices.Contains(r.DiskUUIDs, diskUUID(disk))
+	}
+	controller, ok := devices.FindByKey(disk.ControllerKey).(types.BaseVirtualSCSIController)
+	if !ok || disk.UnitNumber == nil {
+		return false
+	}
+	return controller.GetVirtualSCSIController().BusNumber == 0 && int(*disk.UnitNumber) < r.Disks
+}
+
+// diskUUID returns "" for a type of disk that neither the driver nor a snapshot makes.
+func diskUUID(disk *types.VirtualDevice) string {
+	switch backing := disk.Backing.(type) {
+	case *types.VirtualDiskFlatVer2BackingInfo:
+		return backing.Uuid
+	case *types.VirtualDiskSeSparseBackingInfo:
+		return backing.Uuid
+	}
+	return ""
+}
+
+// madeDisks returns the UUIDs of a new guest's disks, or nil if vCenter does not show them all.
+func (g *guest) madeDisks(ctx context.Context) (uuids []string, err error) {
+	devices, err := g.vm.Device(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, disk := range devices.SelectByType((*types.VirtualDisk)(nil)) {
+		if g.made(devices, disk.GetVirtualDevice()) {
+			uuids = append(uuids, diskUUID(disk.GetVirtualDevice()))
+		}
+	}
+	if slices.Contains(uuids, "") {
+		return nil, nil
+	}
+	return uuids, nil
+}
+
+func (r record) addedDisks(devices object.VirtualDeviceList) object.VirtualDeviceList {
+	return devices.SelectByType((*types.VirtualDisk)(nil)).Select(func(disk types.BaseVirtualDevice) bool {
+		return !r.made(devices, disk.GetVirtualDevice())
+	})
+}
+
+// detachAddedDisks saves the disks that were added in vCenter from the deletion of a VM, which must be off.
+func (g *guest) detachAddedDisks(ctx context.Context) error {
+	if err := g.mergeAddedDisks(ctx); err != nil {
+		return err
+	}
+	devices, err := g.vm.Device(ctx) // after the merge, which changes the files of disks
+	if err != nil {
+		return err
+	}
+	for _, disk := range g.addedDisks(devices) {
+		file := devices.Name(disk)
+		if backing, ok := disk.GetVirtualDevice().Backing.(types.BaseVirtualDeviceFileBackingInfo); ok {
+			file = backing.GetVirtualDeviceFileBackingInfo().FileName
+		}
+		// The log comes first, because a repeated call does not find a detached disk.
+		g.cluster.vcenter.logger.Warn("keeping a disk that was added in vCenter", "instance_id", g.Instance,
+			"file", file)
+		const keepFiles = true
+		if err := g.vm.RemoveDevice(ctx, keepFiles, disk); err != nil {
+			return fmt.Errorf("cannot detach the disk %s, which was added in vCenter: %w", file, err)
+		}
+	}
+	return nil
+}
+
+// mergeAddedDisks removes the VM's snapshots if one has an added disk. vSphere deletes the disks of
+// snapshots with the VM, also detached ones.
+func (g *guest) mergeAddedDisks(ctx context.Context) error {
+	snapshots, err := g.snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range snapshots {
+		var snapshot mo.VirtualMachineSnapshot
+		if err := g.cluster.get(ctx, s.Snapshot, &snapshot, "config.hardware.device"); err != nil {
+			return err
+		}
+		if len(g.addedDisks(snapshot.Config.Hardware.Device)) > 0 {
+			return await(ctx, "remove the snapshots", func(ctx context.Context) (*object.Task, error) {
+				return g.vm.RemoveAllSnapshot(ctx, new(true))
+			})
+		}
+	}
+	return nil
+}

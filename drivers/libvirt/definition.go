@@ -65,6 +65,12 @@ func (h *host) plan(ctx context.Context, def definition) (*domain.Plan, error) {
 	if plan.Name, err = h.nameFor(ctx, &spec); err != nil {
 		return nil, err
 	}
+	if h.cfg.containers() {
+		plan.RootID, err = f.rootID()
+		if err != nil {
+			return nil, fileError(describe("read the ids of", spec.InstanceID), err)
+		}
+	}
 	meta := metadata{Name: spec.Name, Hostname: spec.Hostname, Project: spec.ProjectID, User: spec.UserID,
 		Generation: spec.Generation, Operation: def.operation, Folder: f.path(), Admin: adminOf(spec.Properties())}
 	if def.old != nil {

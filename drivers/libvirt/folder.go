@@ -25,6 +25,7 @@ import (
 //	disk.swap     the swap disk, raw
 //	ROLE.luks     an encrypted disk, in place of those above: qcow2 with LUKS
 //	root.ext4     the root disk of a container, mounted on rootfs
+//	root-id       the host's id of root in a container (idrange.go)
 //	ROLE.rbd      the number of a disk in Ceph (pool.go)
 //	disk.iso      the CD of an ISO image
 //	disk.rescue   an overlay on the rescue image

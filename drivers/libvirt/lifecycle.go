@@ -101,7 +101,7 @@ func (h *host) firstStart(ctx context.Context, g *guest, spec *driver.InstanceSp
 // never taken over: they may be somebody's data, and a guest that was asked for with a new disk
 // must not get an old one.
 func (h *host) prepareFolder(ctx context.Context, ref driver.InstanceRef) error {
-	_, owner, err := h.platform(ctx)
+	owner, err := h.folderOwner(ctx, ref.InstanceID)
 	if err != nil {
 		return err
 	}
@@ -393,7 +393,7 @@ func (h *host) hasDisks(spec *driver.InstanceSpec) bool {
 // restoreDefinition defines a guest whose disks are there. old is its running process, or nil. The
 // operation that its status names stays that of the disks' maker.
 func (h *host) restoreDefinition(ctx context.Context, spec *driver.InstanceSpec, old *guest) (*guest, error) {
-	_, owner, err := h.platform(ctx)
+	owner, err := h.folderOwner(ctx, spec.InstanceID)
 	if err != nil {
 		return nil, err
 	}

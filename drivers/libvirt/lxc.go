@@ -73,7 +73,7 @@ func (d *Driver) CheckMethod(name string) error {
 func (h *host) readContainerFacts(s *session, f *facts) (err error) {
 	f.host.VirtType, f.kvmDevice = domain.LXC, h.hasKVMDevice()
 	f.kvm = passed("kvm", "guests are containers, as virt_type says")
-	f.owner = fileOwner{known: true, uid: domain.FirstID, gid: domain.FirstID}
+	f.owner = containerRoot(domain.FirstID) // stands for all ranges in the checks of directories
 	f.qemuVersion, err = s.ConnectGetVersion()
 	return err
 }
@@ -81,9 +81,17 @@ func (h *host) readContainerFacts(s *session, f *facts) (err error) {
 // makeRootFS makes the root disk of a container: a new file system with the files of the image. The image itself
 // is never mounted.
 func (h *host) makeRootFS(ctx context.Context, spec *driver.InstanceSpec, size int64) error {
-	dir := newFolder(h.cfg.InstancesDir, spec.InstanceID).file(domain.RootFS)
+	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
+	dir := f.file(domain.RootFS)
 	return h.storage.create(ctx, spec.InstanceID, domain.Root, size, nil, func(fresh *domain.Disk) error {
 		if err := container.Unmount(dir); err != nil { // of an interrupted attempt
+			return err
+		}
+		rootID, err := reserveIDs(h.cfg.InstancesDir, spec.InstanceID)
+		if err != nil {
+			return err
+		}
+		if err := f.prepare(containerRoot(rootID), h.selinux); err != nil {
 			return err
 		}
 		if _, err := disktool.Run(ctx, "mkfs.ext4", "-q", "-F", "-m", "0", fresh.Path); err != nil {
@@ -97,7 +105,7 @@ func (h *host) makeRootFS(ctx context.Context, spec *driver.InstanceSpec, size i
 		if err := container.Mount(ctx, fresh.Path, dir); err != nil {
 			return err
 		}
-		return errors.Join(container.Unpack(ctx, archive, dir, size), container.Unmount(dir))
+		return errors.Join(container.Unpack(ctx, archive, dir, size, rootID), container.Unmount(dir))
 	})
 }
 

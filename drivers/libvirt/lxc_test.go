@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/conformance"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -95,6 +96,7 @@ func TestContainers(t *testing.T) {
 		})
 	})
 	t.Run("life", func(t *testing.T) { containerLife(t, b) })
+	t.Run("ids", func(t *testing.T) { containerIDs(t, b) })
 	t.Run("refusals", func(t *testing.T) { containerRefusals(t, b) })
 }
 
@@ -127,7 +129,6 @@ func containerLife(t *testing.T, b *testBed) {
 	h.create(spec)
 	waitConsole(t, h.Driver, id, "container ready with eth0 lo", 1)
 	l := (&login{t: t, id: id}).reconnect(h.Driver)
-	l.require(fmt.Sprintf(`grep -q '^ *0 *%d ' /proc/self/uid_map`, domain.FirstID))
 	l.require(`[ "$(stat -c '%a %u %g' /owned)" = '4750 7 8' ]`)
 	l.require(`[ $(stat -f -c '%b * %S' / | bc) -lt 1073741824 ]`)
 	l.require(`ip link show eth0 | tr -d '\n' | grep -q 'mtu 1400.*fa:16:3e:00:00:07'`)
@@ -157,6 +158,57 @@ func containerLife(t *testing.T, b *testBed) {
 	h.destroy(spec)
 	require.Empty(t, h.files())
 	require.NotContains(t, readText(t, "/proc/self/mounts"), id)
+}
+
+// makeSharedFolder makes the folder and the disk of a container without a range of its own.
+func makeSharedFolder(t *testing.T, h *host, spec *driver.InstanceSpec) {
+	must(t, h.prepareFolder(t.Context(), spec.InstanceRef))
+	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
+	disk, dir := f.file("root.ext4"), f.file(domain.RootFS)
+	must(t, exec.Command("mkfs.ext4", "-q", disk, "32M").Run())
+	must(t, container.Mount(t.Context(), disk, dir))
+	must(t, container.Unpack(t.Context(), strings.NewReader(readText(t, spec.Image.Path)), dir, gib, 1912602624))
+}
+
+func containerIDs(t *testing.T, b *testBed) {
+	h := b.host(t, containerSettings)
+	rootID := func(spec *driver.InstanceSpec, boots int) int {
+		t.Helper()
+		id, err := newFolder(h.host.cfg.InstancesDir, spec.InstanceID).rootID()
+		must(t, err)
+		waitConsole(t, h.Driver, spec.InstanceID, "container ready", boots)
+		l := (&login{t: t, id: spec.InstanceID}).reconnect(h.Driver)
+		defer l.close()
+		l.require(fmt.Sprintf(`[ $(cat /proc/self/?id_map | grep -c '^ *0 *%d ') = 2 ]`, id))
+		l.require(`[ "$(stat -c '%a %u %g' /owned)" = '4750 7 8' ] && touch /sbin/new`)
+		return id
+	}
+	old, fresh := b.containerSpec(t), b.containerSpec(t)
+	makeSharedFolder(t, h.host, old)
+	h.create(old)
+	h.create(fresh)
+	own := rootID(fresh, 1)
+	require.Greater(t, own, sharedRootID)
+	require.Equal(t, sharedRootID, rootID(old, 1))
+
+	h.restart()
+	for spec, want := range map[*driver.InstanceSpec]int{old: sharedRootID, fresh: own} {
+		must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: next(spec).InstanceRef}))
+		_, err := h.Recover(t.Context(), next(spec))
+		must(t, err)
+		must(t, h.Redefine(t.Context(), next(spec)))
+		must(t, h.Start(t.Context(), &next(spec).InstanceRef))
+		require.Equal(t, want, rootID(spec, 2))
+		again := next(spec)
+		again.Image = spec.Image
+		_, err = h.Rebuild(t.Context(), again)
+		must(t, err)
+	}
+	require.Equal(t, own, rootID(fresh, 1))
+	require.NotContains(t, []int{sharedRootID, own}, rootID(old, 1))
+	h.destroy(old)
+	h.destroy(fresh)
+	require.Empty(t, h.files())
 }
 
 func containerRefusals(t *testing.T, b *testBed) {

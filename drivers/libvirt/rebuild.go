@@ -74,7 +74,7 @@ func (h *host) erase(ctx context.Context, ref driver.InstanceRef) error {
 	if made, err := f.madeBy(); err != nil || made == ref.OperationID {
 		return err
 	}
-	_, owner, err := h.platform(ctx)
+	owner, err := h.folderOwner(ctx, ref.InstanceID)
 	if err != nil {
 		return err
 	}

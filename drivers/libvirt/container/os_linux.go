@@ -9,8 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -103,7 +101,9 @@ func networkOf(controller int) (netns.NsHandle, error) {
 	}
 	for pid := range strings.FieldsSeq(string(children)) {
 		ids, _ := os.ReadFile("/proc/" + pid + "/uid_map") // the process may have ended
-		if slices.Contains(strings.Fields(string(ids)), strconv.Itoa(domain.FirstID)) {
+		var inner, outer uint32
+		_, err := fmt.Sscan(string(ids), &inner, &outer)
+		if err == nil && outer >= domain.FirstID {
 			return openSpace("/proc/" + pid + "/ns/net")
 		}
 	}

@@ -25,17 +25,17 @@ import (
 // maxName is the longest path of Linux. The work for a name grows with the square of its depth.
 const maxName = 4096
 
-// Unpack writes a tar archive, which may be compressed with gzip, into dir, with the host's ids for the
-// container's users. Nothing is written outside dir, wherever the archive's links lead. Devices, pipes and
+// Unpack writes a tar archive, which may be compressed with gzip, into dir, with owners counted from the
+// host's id rootID. Nothing is written outside dir, wherever the archive's links lead. Devices, pipes and
 // extended attributes are left out. A bad archive is ErrInvalid, and so is one that has more than size bytes,
 // even if it would overwrite them.
-func Unpack(ctx context.Context, archive io.Reader, dir string, size int64) error {
+func Unpack(ctx context.Context, archive io.Reader, dir string, size int64, rootID int) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	if err := root.Lchown(".", domain.FirstID, domain.FirstID); err != nil {
+	if err := root.Lchown(".", rootID, rootID); err != nil {
 		return err
 	}
 	plain, err := decompress(bufio.NewReader(archive))
@@ -58,7 +58,7 @@ func Unpack(ctx context.Context, archive io.Reader, dir string, size int64) erro
 			return notAnArchive(err)
 		}
 		size -= max(header.Size, 0) // with the holes of a sparse file, which the archive lacks
-		switch err := add(root, header, files); {
+		switch err := add(root, header, files, rootID); {
 		case errors.Is(err, syscall.ENOSPC) || limited.N == 0:
 			return tooLarge()
 		case errors.Is(err, syscall.EPERM) && header.Typeflag != tar.TypeLink:
@@ -95,21 +95,21 @@ func decompress(r *bufio.Reader) (io.Reader, error) {
 // within returns a name of the archive relative to its top.
 func within(name string) string { return cmp.Or(path.Clean("/" + name)[1:], ".") }
 
-func add(root *os.Root, h *tar.Header, content io.Reader) error {
+func add(root *os.Root, h *tar.Header, content io.Reader, rootID int) error {
 	if min(h.Uid, h.Gid) < 0 || max(h.Uid, h.Gid) >= domain.IDs {
 		return fmt.Errorf("invalid owner %d:%d (want ids below %d)", h.Uid, h.Gid, domain.IDs)
 	}
 	if max(len(h.Name), len(h.Linkname)) > maxName {
 		return syscall.ENAMETOOLONG
 	}
-	name, uid, gid := within(h.Name), domain.FirstID+h.Uid, domain.FirstID+h.Gid
-	err := makeDir(root, path.Dir(name))
+	name, uid, gid := within(h.Name), rootID+h.Uid, rootID+h.Gid
+	err := makeDir(root, path.Dir(name), rootID)
 	if err != nil {
 		return err
 	}
 	switch h.Typeflag {
 	case tar.TypeDir:
-		err = makeDir(root, name)
+		err = makeDir(root, name, rootID)
 	case tar.TypeReg, tar.TypeGNUSparse:
 		err = writeFile(root, name, content)
 	case tar.TypeSymlink:
@@ -131,14 +131,14 @@ func add(root *os.Root, h *tar.Header, content io.Reader) error {
 }
 
 // makeDir makes a directory and its parents, which an archive may leave out, for the container's root.
-func makeDir(root *os.Root, name string) error {
+func makeDir(root *os.Root, name string, rootID int) error {
 	if _, err := root.Stat(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := makeDir(root, path.Dir(name)); err != nil {
+	if err := makeDir(root, path.Dir(name), rootID); err != nil {
 		return err
 	}
-	return cmp.Or(root.Mkdir(name, 0o755), root.Lchown(name, domain.FirstID, domain.FirstID))
+	return cmp.Or(root.Mkdir(name, 0o755), root.Lchown(name, rootID, rootID))
 }
 
 func writeFile(root *os.Root, name string, content io.Reader) error {

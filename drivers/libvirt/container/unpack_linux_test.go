@@ -15,7 +15,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-const diskSize = 1 << 20
+const (
+	diskSize = 1 << 20
+	rootID   = domain.FirstID + 5*domain.IDs
+)
 
 // unpack unpacks /sbin and these files, which have zeros, into the folder root below dir.
 func unpack(t *testing.T, dir string, files ...tar.Header) error {
@@ -31,7 +34,7 @@ func unpack(t *testing.T, dir string, files ...tar.Header) error {
 	}
 	require.NoError(t, w.Close())
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "root"), 0o755))
-	return Unpack(t.Context(), &archive, filepath.Join(dir, "root"), diskSize)
+	return Unpack(t.Context(), &archive, filepath.Join(dir, "root"), diskSize, rootID)
 }
 
 func link(kind byte, name, to string) tar.Header {
@@ -48,7 +51,7 @@ func TestNoFileBelongsToTheHost(t *testing.T) {
 	require.NoError(t, filepath.Walk(filepath.Join(dir, "root"), func(path string, info os.FileInfo, err error) error {
 		require.NoError(t, err)
 		owner := info.Sys().(*syscall.Stat_t)
-		require.Equal(t, []uint32{domain.FirstID, domain.FirstID}, []uint32{owner.Uid, owner.Gid}, path)
+		require.Equal(t, []uint32{rootID, rootID}, []uint32{owner.Uid, owner.Gid}, path)
 		names = append(names, info.Name())
 		return nil
 	}))

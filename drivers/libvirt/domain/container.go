@@ -16,7 +16,7 @@ const (
 	LXC = "lxc"
 	// RootFS is the directory in Plan.Dir on which the root disk of a container is mounted.
 	RootFS = "rootfs"
-	// FirstID is the host's id of root in every container, for users and groups. It is above the ranges of
+	// FirstID is the lowest of the host's ids for containers, for users and groups. It is above the ranges of
 	// useradd, systemd and package confine. It cannot change, because the files of existing containers have it.
 	FirstID = 0x7200_0000
 	// IDs is the number of users, and of groups, in a container.
@@ -37,7 +37,7 @@ func LinksOf(d *libvirtxml.Domain) []Link { return readNotes(d).Links }
 // buildContainer is Build for a host with LXC.
 func (b *builder) buildContainer() (*libvirtxml.Domain, error) {
 	b.refuseForContainer()
-	ids := []libvirtxml.DomainIDMapRange{{Target: FirstID, Count: IDs}}
+	ids := []libvirtxml.DomainIDMapRange{{Target: uint(b.RootID), Count: IDs}}
 	b.domain = &libvirtxml.Domain{Type: LXC, Name: b.Name, UUID: b.Spec.InstanceID,
 		Memory: &libvirtxml.DomainMemory{Value: uint(b.Spec.MemoryMiB), Unit: "MiB"},
 		VCPU:   &libvirtxml.DomainVCPU{Placement: "static", Value: uint(b.Spec.VCPUs)},

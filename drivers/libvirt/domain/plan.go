@@ -47,6 +47,8 @@ type Plan struct {
 	ClearTPM bool
 	// LockedTPM says that the state of the TPM is encrypted, and Spec has no key.
 	LockedTPM bool
+	// RootID is the host's id of root in a container, and the first of its range.
+	RootID int
 }
 
 // Host is what the hypervisor offers.

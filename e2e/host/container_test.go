@@ -3,17 +3,23 @@
 package host
 
 import (
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
 // containerInit gets an address by DHCP, and serves its name from the metadata service on the ports of ssh and HTTP.
+// Before that it starts processes until the kernel refuses one.
 const containerInit = `#!/bin/sh
 busybox --install -s /bin; ip link set eth0 up
 printf '#!/bin/sh\n[ $1 != bound ] || { ip addr add $ip/$mask dev eth0; ip route add default via $router; }' >/lease
 chmod +x /lease; udhcpc -q -s /lease; mkdir -p /www
 until wget -q -O /www/name http://169.254.169.254/latest/meta-data/hostname; do sleep 1; done
+sh -c 'for i in $(seq 100); do sleep 1000 & echo $! >>/pids; echo $i >/www/forks; done'
+while read pid; do kill $pid; done </pids; sleep 1
+stat -c %u:%g /set-id >/www/owner
 httpd -p 22 -h /www; httpd -p 80 -h /www; echo container ready
 while :; do sleep 1000; done
 `
@@ -28,7 +34,10 @@ func TestContainer(t *testing.T) {
 		printf '[Service]\nRestrictSUIDSGID=no\nCapabilityBoundingSet=CAP_FSETID\n' |
 			sudo tee /etc/systemd/system/kilonova.service.d/lxc.conf; sudo systemctl daemon-reload
 		echo 'plugin "libvirt" {
-			config { virt_type = "lxc" }
+			config {
+				virt_type     = "lxc"
+				max_processes = 64
+			}
 		}' | sudo tee /etc/kilonova/lxc.hcl; echo y | sudo kilonova init 2>&1`)
 	m.send("/bin/busybox", "root/bin/busybox")
 	_, err := m.feed("cat >root/sbin/init", []byte(containerInit))
@@ -41,16 +50,26 @@ func TestContainer(t *testing.T) {
 	address := m.runGuest("")
 	m.eventually("kilonova instance console hello | grep 'container ready'")
 	require.Equal(t, "6755", m.run("sudo sh -c 'stat -c %a /var/lib/kilonova/drivers/libvirt/instances/*/rootfs/set-id'"))
-	m.eventually("grep -x 4096 /sys/fs/cgroup/machine.slice/machine-lxc*/pids.max")
+	m.run("sudo systemctl daemon-reload")
+	m.eventually("grep -x 64 /sys/fs/cgroup/machine.slice/machine-lxc*/pids.max")
 	m.routeNAT()
 	get := "timeout 20 busybox wget -q -O - http://" + address
 	require.Contains(t, l.eventually(get+":22/name"), "hello")
 	l.refuse(get + ":80/name") // the default security group admits only ssh
+	forks, err := strconv.Atoi(l.run(get + ":22/forks"))
+	require.NoError(t, err)
+	require.InDelta(t, 56, forks, 7, "init, the shell and the threads of libvirt's controller count too")
+	require.Equal(t, "0:0", l.run(get+":22/owner"))
+
+	m.run("kilonova instance run -flavor m1.tiny -image guest -key mine other 2>&1")
+	m.eventually("kilonova instance console other | grep 'container ready'")
+	users := m.run("ps -C httpd -o uid:10= | sort -u")
+	require.Len(t, strings.Fields(users), 2, "each container has its own root")
 
 	m.run("sudo systemctl restart kilonova")
 	l.eventually(get + ":22/name")
 	m.eventually("kilonova host status node-1 | grep 'Takes instances *= yes'")
-	m.run("kilonova instance delete hello 2>&1")
+	m.run("kilonova instance delete hello 2>&1; kilonova instance delete other 2>&1")
 	require.Empty(t, m.run("sudo losetup --list"))
 	m.requireQuiet()
 }

@@ -98,7 +98,7 @@ type HostConfig struct {
 	Simulated *SimulatedNetwork
 	// FakeChecks makes a host without a network agent answer the checks of jobs. Simulated includes that.
 	FakeChecks bool
-	// GuestDir, if set, has a file for each guest with the name, owner and flavor of its instance.
+	// GuestDir, if set, has a note for each guest with the name, owner and flavor of its instance.
 	GuestDir string
 	// Registered, if set, is called after each registration.
 	Registered func()

@@ -381,6 +381,7 @@ func (h *Host) giveUp() {
 // host's loops must have ended.
 func (h *Host) close(ctx context.Context, leave bool) {
 	h.runner.Close()
+	h.origins.notes.Close()
 	h.volumes.Close()
 	if h.switches != nil {
 		h.switches.Close()

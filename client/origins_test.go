@@ -15,6 +15,7 @@ import (
 func TestOriginKeepsWhatARestoreHasLost(t *testing.T) {
 	t.Parallel()
 	o := &origins{notes.Open(t.TempDir())}
+	defer o.notes.Close()
 	imageAfter := func(kind instances.OperationKind, history uint64, image structs.ImageID) structs.ImageID {
 		require.NoError(t, o.write(instances.Work{Instance: &instances.Instance{ID: "vm"},
 			Operation: &instances.Operation{Kind: kind},
@@ -31,6 +32,7 @@ func TestArrivalLastsFromThePreparationToTheNextStep(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := &origins{notes.Open(t.TempDir())}
+		defer o.notes.Close()
 		w := instances.Work{Instance: &instances.Instance{ID: "vm", Name: "db"},
 			Operation: &instances.Operation{Kind: instances.OpLiveMigrate}}
 		w.Operation.Step = instances.StepPrepare

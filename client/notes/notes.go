@@ -4,7 +4,6 @@ package notes
 import (
 	"bytes"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -20,18 +19,19 @@ import (
 // journal is the file with the notes of Add. Each line has a name, the data in Base64, and the data's CRC-32.
 const journal = ".journal"
 
-// Folder has notes by name. Each is a file, or else a line of the journal. A note that cannot be read counts
-// as none. Its methods may be called concurrently.
+// Folder has notes by name, which has no spaces. Each is a file, or else a line of the journal.
+// A note that cannot be read counts as none. Its methods may be called concurrently.
 type Folder struct {
 	dir string
 
 	mu     sync.Mutex
 	files  map[string]bool
 	lines  map[string][]byte
+	end    *os.File             // of the journal; nil until Add needs it
 	unused map[string]time.Time // since when Prune has found no use for a note; the clock of files may jump
 }
 
-// Open reads a folder, which need not exist. With "" it keeps nothing.
+// Open reads a folder, which need not exist. With "" it keeps nothing. The caller must call Close.
 func Open(dir string) *Folder {
 	f := &Folder{dir: dir, files: map[string]bool{}, lines: map[string][]byte{}}
 	entries, _ := os.ReadDir(dir)
@@ -52,7 +52,7 @@ func (f *Folder) readJournal() {
 	for line := range bytes.Lines(text) {
 		var name, encoded string
 		var sum uint32
-		if _, err := fmt.Sscanf(string(line), "%q %s %x", &name, &encoded, &sum); err != nil {
+		if _, err := fmt.Sscanf(string(line), "%s %s %x", &name, &encoded, &sum); err != nil {
 			continue
 		}
 		data, err := base64.StdEncoding.DecodeString(encoded)
@@ -64,7 +64,7 @@ func (f *Folder) readJournal() {
 
 // appendLine begins with the line break, because a crash may have cut the line before.
 func appendLine(text []byte, name string, data []byte) []byte {
-	return fmt.Appendf(text, "\n%q %s %x", name, base64.StdEncoding.EncodeToString(data), crc32.ChecksumIEEE(data))
+	return fmt.Appendf(text, "\n%s %s %x", name, base64.StdEncoding.EncodeToString(data), crc32.ChecksumIEEE(data))
 }
 
 // Read returns a note, or nil. The caller must not change it.
@@ -108,19 +108,37 @@ func (f *Folder) Add(name string, data []byte) error {
 	if f.dir == "" || f.files[name] || f.lines[name] != nil {
 		return f.write(name, data)
 	}
-	if err := os.MkdirAll(f.dir, 0o700); err != nil {
+	if err := f.openJournal(); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(f.path(journal), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(appendLine(nil, name, data))
-	if err := errors.Join(err, file.Close()); err != nil {
+	if _, err := f.end.Write(appendLine(nil, name, data)); err != nil {
 		return err
 	}
 	f.lines[name] = data
 	return nil
+}
+
+func (f *Folder) openJournal() (err error) {
+	if f.end != nil {
+		return nil
+	}
+	if err := os.MkdirAll(f.dir, 0o700); err != nil {
+		return err
+	}
+	f.end, err = os.OpenFile(f.path(journal), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	return err
+}
+
+func (f *Folder) closeJournal() {
+	_ = f.end.Close() // it may be nil, and has no buffer
+	f.end = nil
+}
+
+// Close closes the journal.
+func (f *Folder) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closeJournal()
 }
 
 // Names returns the names of all notes, in order.
@@ -154,6 +172,7 @@ func (f *Folder) remove(names []string) {
 		for name, data := range kept {
 			text = appendLine(text, name, data)
 		}
+		f.closeJournal()
 		if err := atomicfile.Write(f.path(journal), text, 0o600); err != nil {
 			return
 		}

@@ -10,10 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func open(t *testing.T, dir string) *Folder {
+	f := Open(dir)
+	t.Cleanup(f.Close)
+	return f
+}
+
 func TestFirstNotesShareOneFileAndLaterOnesWin(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "new")
-	f := Open(dir)
+	f := open(t, dir)
 	for _, name := range []string{"a", "b", "c"} {
 		require.NoError(t, f.Add(name, []byte("first\n"+name)))
 	}
@@ -24,8 +30,9 @@ func TestFirstNotesShareOneFileAndLaterOnesWin(t *testing.T) {
 	require.NoError(t, f.Add("b", []byte("second")))
 	require.NoError(t, f.Add("c", []byte("second")))
 	f.Remove("c")
-	for _, f := range []*Folder{f, Open(dir)} {
-		require.Equal(t, []string{"a", "b"}, f.Names())
+	require.NoError(t, f.Add("d", []byte("in the new journal")))
+	for _, f := range []*Folder{f, open(t, dir)} {
+		require.Equal(t, []string{"a", "b", "d"}, f.Names())
 		require.Equal(t, "first\na", string(f.Read("a")))
 		require.Equal(t, "second", string(f.Read("b")))
 		require.Nil(t, f.Read("c"))
@@ -39,8 +46,8 @@ func TestCutLineLosesOnlyItsNote(t *testing.T) {
 	line := appendLine(nil, "b", []byte("cut short"))
 	for n := range line {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, journal), append(whole, line[:n]...), 0o600))
-		require.NoError(t, Open(dir).Add("c", []byte("later")))
-		require.Equal(t, []string{"a", "c"}, Open(dir).Names())
+		require.NoError(t, open(t, dir).Add("c", []byte("later")))
+		require.Equal(t, []string{"a", "c"}, open(t, dir).Names())
 	}
 }
 
@@ -51,7 +58,7 @@ func TestPruneSparesNotesThatAreUsedOrWrittenAgain(t *testing.T) {
 		for _, name := range []string{"used", "unused", "written"} { // as 3c763d48 stores all notes
 			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 		}
-		f := Open(dir)
+		f := open(t, dir)
 		require.NoError(t, f.Add("line", []byte("x")))
 		used := map[string]bool{"used": true}
 		grace := func(string) time.Duration { return time.Minute }
@@ -60,7 +67,7 @@ func TestPruneSparesNotesThatAreUsedOrWrittenAgain(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.NoError(t, f.Add("written", []byte("again")))
 		f.Prune(used, grace)
-		require.Equal(t, []string{"used", "written"}, Open(dir).Names())
+		require.Equal(t, []string{"used", "written"}, open(t, dir).Names())
 		require.Equal(t, "used", string(f.Read("used")))
 	})
 }

@@ -183,6 +183,7 @@ func (r *Runner) Close() {
 	r.cancel()
 	r.mu.Unlock()
 	r.wg.Wait()
+	r.hardware.Close()
 }
 
 // Do begins an operation at its present step, which is this host's, and returns at once. It ignores

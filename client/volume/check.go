@@ -2,13 +2,13 @@ package volume
 
 import (
 	"errors"
-	"regexp"
 	"syscall"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-var validID = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z_-]{0,63}$`)
+var validID = lazyregexp.New(`^[0-9A-Za-z][0-9A-Za-z_-]{0,63}$`)
 
 // CheckID returns KindInvalid unless the id of a volume or snapshot is safe as the name of a file, an
 // export or an argument. Valid ids have no dots.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -23,7 +23,7 @@ import (
 const maxCustomFilters = 16
 
 var (
-	customName      = regexp.MustCompile(`^[A-Za-z][\w-]{0,63}$`)
+	customName      = lazyregexp.New(`^[A-Za-z][\w-]{0,63}$`)
 	customFunctions = map[string]function.Function{"can": tryfunc.CanFunc, "contains": stdlib.ContainsFunc,
 		"lookup": stdlib.LookupFunc, "regex": stdlib.RegexFunc}
 )

@@ -16,7 +16,7 @@ const (
 	maxDiskGiB   = 1 << 32 // 4 EiB
 )
 
-var traitName = regexp.MustCompile(`^[A-Z0-9_]{1,255}$`)
+var traitName = regexp.MustCompile(`^[A-Z0-9_]+$`)
 
 // Validate returns an error that names the first field that makes the capabilities unusable.
 // Methods that this version of the SDK does not know are accepted: the driver may be newer than the
@@ -119,7 +119,7 @@ func checkCells(cells []NUMACell) error {
 
 func checkTraits(what string, traits []string) error {
 	for i, trait := range traits {
-		if !traitName.MatchString(trait) {
+		if len(trait) > 255 || !traitName.MatchString(trait) {
 			return wrong(what, fmt.Sprintf("Traits[%d]", i), trait, "capital letters, digits and underscores")
 		}
 	}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"net/http"
 	"net/netip"
-	"regexp"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
@@ -31,7 +31,7 @@ var providerRuleSchema = schema.Must(`{"type": "object", "additionalProperties":
 	"port_min": {"type": "integer", "minimum": 0, "maximum": 65535},
 	"port_max": {"type": "integer", "minimum": 0, "maximum": 65535}, "remote": {"type": "string", "maxLength": 64}}}`)
 
-var providerRuleName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$`)
+var providerRuleName = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$`)
 
 func viewProviderRule(v *networks.ProviderRule) api.ProviderRule {
 	out := api.ProviderRule{Name: v.Name, Description: v.Description, Direction: "ingress", Protocol: v.Protocol,

@@ -3,16 +3,16 @@ package placement
 import (
 	"context"
 	"maps"
-	"regexp"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/providers"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-var customPattern = regexp.MustCompile(`^CUSTOM_[A-Z0-9_]{1,248}$`)
+var customPattern = lazyregexp.New(`^CUSTOM_[A-Z0-9_]{1,248}$`)
 
 // knownTraits returns all traits, each with whether a provider has it.
 func knownTraits(st state.Reader) map[string]bool {

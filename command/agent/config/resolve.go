@@ -6,13 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"runtime"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers"
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 )
 
@@ -78,7 +78,7 @@ func (r *resolver) isSet(path string) bool {
 
 // nameForm restricts names of agents, regions, zones and blocks, which are part of certificates,
 // tags, file names and URLs.
-var nameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$`)
+var nameForm = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$`)
 
 func (r *resolver) name(path, name string) {
 	if !nameForm.MatchString(name) {

@@ -1,9 +1,9 @@
 package admission
 
 import (
-	"regexp"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -104,7 +104,7 @@ func (t *Token) coversAll(r state.Reader, hosts []Host) bool {
 }
 
 // nameForm excludes the zero byte, among others: an index finds "a\x00" in a search for "a".
-var nameForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,254}$`)
+var nameForm = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,254}$`)
 
 // CheckName returns KindForbidden if a search for another host, by name or id, could find this one.
 // It does not check for equal names.

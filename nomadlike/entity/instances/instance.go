@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"regexp"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -252,7 +252,7 @@ func (i *Instance) SetMachine(m *Machine) {
 	}
 }
 
-var machineName = regexp.MustCompile(`^[\w.-]{0,128}$`)
+var machineName = lazyregexp.New(`^[\w.-]{0,128}$`)
 
 // InjectedFile is a file that its user wants in the guest: of Nova's personality, which is a
 // secret.

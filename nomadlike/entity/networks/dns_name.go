@@ -3,9 +3,9 @@ package networks
 import (
 	"cmp"
 	"net/netip"
-	"regexp"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
@@ -15,7 +15,7 @@ const DefaultDomain = "openstacklocal"
 // MaxDNSName is the length of the longest name with its final dot. It leaves room for one more label.
 const MaxDNSName = 240
 
-var dnsNameForm = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+$`)
+var dnsNameForm = lazyregexp.New(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+$`)
 
 // ValidDNSName reports whether name is a host name in lower case with a final dot.
 func ValidDNSName(name string) bool { return len(name) <= MaxDNSName && dnsNameForm.MatchString(name) }

@@ -2,9 +2,9 @@
 package owners
 
 import (
-	"regexp"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -17,7 +17,7 @@ import (
 )
 
 // projectID excludes the values that stand for all projects in shares, zones and quotas.
-var projectID = regexp.MustCompile(`^\w[\w.-]{0,254}$`)
+var projectID = lazyregexp.New(`^\w[\w.-]{0,254}$`)
 
 // PurgeRequest removes the records of a project that need no work on a host: those that go when a project is deleted,
 // and those that no other command removes. It is KindConflict for a project that is enabled or cannot be deleted.

@@ -3,10 +3,10 @@ package ec2
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -20,7 +20,7 @@ type newImageInput struct {
 	TagSpecification  tagSpecifications
 }
 
-var imageNameForm = regexp.MustCompile(`^[\w()\[\] ./'@-]{3,128}$`)
+var imageNameForm = lazyregexp.New(`^[\w()\[\] ./'@-]{3,128}$`)
 
 func (in *newImageInput) check() error {
 	switch {

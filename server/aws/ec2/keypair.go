@@ -13,12 +13,12 @@ import (
 	"encoding/pem"
 	"fmt"
 	"iter"
-	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -84,7 +84,7 @@ func viewKey(c *call, k *instances.Keypair) keyView {
 	return v
 }
 
-var keyName = regexp.MustCompile(`^[!-~]([ -~]{0,253}[!-~])?$`)
+var keyName = lazyregexp.New(`^[!-~]([ -~]{0,253}[!-~])?$`)
 
 func addKey(c *call, name, public string, specs tagSpecifications) ([]string, error) {
 	if !keyName.MatchString(name) || strings.Contains(name, "/") {

@@ -2,8 +2,8 @@ package ec2
 
 import (
 	"iter"
-	"regexp"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -72,7 +72,7 @@ type createTemplateInput struct {
 	versionInput
 }
 
-var templateNameForm = regexp.MustCompile(`^[a-zA-Z0-9().\-/_]{3,128}$`)
+var templateNameForm = lazyregexp.New(`^[a-zA-Z0-9().\-/_]{3,128}$`)
 
 func createTemplate(c *call, in *createTemplateInput) ([]string, error) {
 	if !templateNameForm.MatchString(in.LaunchTemplateName) {

@@ -3,10 +3,10 @@ package ec2
 import (
 	"cmp"
 	"iter"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -130,7 +130,7 @@ func addGroup(c *call, name, description string, ipv6 bool) (*networks.SecurityG
 }
 
 // groupText is what the name and the description of a group may be.
-var groupText = regexp.MustCompile(`^[ -~]{1,255}$`)
+var groupText = lazyregexp.New(`^[ -~]{1,255}$`)
 
 type createGroupInput struct {
 	GroupName, GroupDescription string `form:",required"`

@@ -11,11 +11,11 @@ package fetch
 import (
 	"net/netip"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -94,7 +94,7 @@ func normalizeHosts(hosts []string) []string {
 	return out
 }
 
-var dnsName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$`)
+var dnsName = lazyregexp.New(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$`)
 
 // Host normalizes a host: an IP address in its standard notation, a name in lower case without the
 // final dot. It returns false for addresses with a zone and for decimal, octal, hexadecimal or

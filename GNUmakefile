@@ -75,10 +75,12 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 	$(MAKE) --no-print-directory build
 	scripts/dev $(ARGS)
 
+# These would make `make test` compile large libraries that the binary lacks. `make check` tests them.
+LARGE_LIBRARIES := drivers/vmware|internal/lint
 .PHONY: test
 test: ## Install a compiler if needed, and run the quick unit tests; Go skips those that it has seen pass
 	scripts/deps/install build
-	go test -short -vet=off $(UNIT) ./...
+	go test -short -tags quick -vet=off $(UNIT) $$(go list ./... | grep -vE '/($(LARGE_LIBRARIES))(/|$$)')
 
 .PHONY: check
 check: test lint race sim-test ## Linters, all unit tests, the race detector, and the simulator (after make deps)
@@ -88,7 +90,7 @@ check: test lint race sim-test ## Linters, all unit tests, the race detector, an
 SEQUENTIAL := server/[a-z]*/api(/.*)?|server/(walk|lists|httpapi/schema)|command(/jobfile|/agent/config)?|internal/docs
 SEQUENTIAL := $(SEQUENTIAL)|nomadlike/(entity/.*|work/commands|state/btree|scheduler|whatif)|plugins/selinux|drivers/hyperv
 # `make test` has run all other packages whole.
-PARTLY_TESTED = $$(git grep -lE 'testtool\.|released\.|testing\.Short' -- '*.go' | xargs dirname | sort -u | sed 's|^|./|')
+PARTLY_TESTED = $$(git grep -lE 'testtool\.|released\.|testing\.Short|build !quick' -- '*.go' | xargs dirname | sort -u | sed 's|^|./|')
 RACE_PACKAGES = $$(go list ./... | grep -vxE '$(MODULE)/($(SEQUENTIAL))' | \
 	grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
 .PHONY: race race-build race-services

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -394,6 +395,7 @@ func TestLeaveWithoutServers(t *testing.T) {
 
 // A hundred simulated hosts of one client renew their leases with one message, and all stay up.
 func TestManyHosts(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	const many = 100
 	w := newWorld(t, 12*time.Second)

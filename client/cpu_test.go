@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -87,6 +88,7 @@ func TestCPUShares(t *testing.T) {
 
 // Measurements reach the host's record with heartbeats, but only once per interval.
 func TestMetricsReachTheRecord(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWorld(t, 12*time.Second)
 	n := newNode(t, "host-cpu")

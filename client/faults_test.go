@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -121,6 +122,7 @@ func TestHungDriverDoesNotHideHealth(t *testing.T) {
 // A reconciliation destroys the guests of instances that were deleted in the meantime, and ignores
 // guests that the cluster does not know.
 func TestDeletedWhileAway(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWorld(t, shortLease)
 	n := newNode(t, "a")
@@ -159,6 +161,7 @@ func TestDeletedWhileAway(t *testing.T) {
 // another host while its guest here has a higher generation. Neither a reconciliation nor an
 // operation may destroy such a guest.
 func TestNewerGuestsAreKept(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWorld(t, shortLease)
 	n, other := newNode(t, "a"), newNode(t, "b")
@@ -201,6 +204,7 @@ func TestNewerGuestsAreKept(t *testing.T) {
 // If a host is lost before it has reported a finished build, the instance is built on another host,
 // and the guest on the old host is destroyed later.
 func TestMovedWhileAway(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWorld(t, shortLease)
 	first, second := newNode(t, "a"), newNode(t, "b")
@@ -317,6 +321,7 @@ func (a *agent) quiet() {
 // hosts, and operations on its instances are refused with a reason. After the connection returns,
 // the client cancels work that no longer belongs to it and continues the rest.
 func TestCutOff(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWorld(t, shortLease)
 	first, second := newNode(t, "a"), newNode(t, "b")
@@ -375,6 +380,7 @@ func TestCutOff(t *testing.T) {
 
 // If there is no other host, the build fails and the user sees the reason.
 func TestCutOffAlone(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWorld(t, shortLease)
 	n := newNode(t, "a")

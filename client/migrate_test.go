@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -309,6 +310,7 @@ func TestClientDiesWhileMoving(t *testing.T) {
 // If a host is lost during a move, the other one continues alone, or the instance remains where it
 // was.
 func TestHostLostWhileMoving(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for _, one := range []struct {
 		kind   instances.OperationKind

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -50,6 +51,7 @@ func (w *world) spare() (*node, *gate) {
 // A disconnected host stops one guest, which then moves by itself. It keeps the other one, which
 // moves only with proof.
 func TestEvacuatedGuestNeverRunsTwice(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w, a := newWorld(t, shortLease), newNode(t, "a")
 	w.agent(a)
@@ -73,6 +75,7 @@ func TestEvacuatedGuestNeverRunsTwice(t *testing.T) {
 
 // A host that is disconnected after it has created a guest stops it before the build moves.
 func TestUnreportedBuildNeverRunsTwice(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w, a := newWorld(t, shortLease), newNode(t, "a")
 	w.agent(a)
@@ -110,6 +113,7 @@ func TestForcedDownHostStopsGuestFirst(t *testing.T) {
 // An outage of all servers does not touch guests with the policy keep. The others, and a build that
 // was under way, run again afterwards.
 func TestOutageOfAllServers(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w, n := newWorld(t, shortLease), newNode(t, "a")
 	a := w.agent(n)
@@ -136,11 +140,13 @@ func TestOutageOfAllServers(t *testing.T) {
 // After an upgrade, a new driver gets the deadline although no server answers. The stopped guest
 // starts again when the host is back.
 func TestLeaseSurvivesUpgradeOfAgent(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	testLeaseSurvivesAgent(t, true)
 }
 
 func TestLeaseSurvivesCrashOfAgentAndDriver(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	testLeaseSurvivesAgent(t, false)
 }

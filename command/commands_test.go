@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -489,6 +490,7 @@ func TestMonitor(t *testing.T) {
 }
 
 func TestFollowConsole(t *testing.T) {
+	testtool.Slow(t)
 	c := newCloud(t)
 	c.login()
 	c.core.AddHost("h1")

@@ -21,6 +21,7 @@ import (
 )
 
 func TestDriverCheck(t *testing.T) {
+	testtool.Slow(t)
 	program := filepath.Join(t.TempDir(), "driver")
 	out, err := exec.Command("go", "build", "-o", program, "../plugins/example/kilonova-driver-example").
 		CombinedOutput()
@@ -50,6 +51,7 @@ func TestDriverCheck(t *testing.T) {
 }
 
 func TestDriverCheckProbesHyperV(t *testing.T) {
+	testtool.Slow(t)
 	testtool.Need(t, "qemu-img")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -23,9 +23,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
-	stored "github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
-
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	stored "github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 )
 
 // packers are the programs that compress disks, by the suffix of their files.
@@ -109,6 +108,7 @@ func readDisk(t *testing.T, source string, stdin []byte, format, sum string) (st
 }
 
 func TestDiskIsUnpacked(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for format, want := range map[string][]byte{"raw": rawDisk(1), "qcow2": converted(t, "qcow2"),
 		"vhd": converted(t, "vpc", "-o", "subformat=fixed")} {
@@ -157,6 +157,7 @@ func TestDiskIsRefused(t *testing.T) {
 
 // TestDiskIsCutAnywhere: no prefix of a compressed file passes for a smaller disk.
 func TestDiskIsCutAnywhere(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for _, program := range []string{"gzip", "bzip2", "zstd", "xz --block-size=40000"} {
 		file := pack(t, program, make([]byte, 100000))

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -46,6 +47,7 @@ func TestDeletionPrintsUses(t *testing.T) {
 }
 
 func TestPurgeKeepsWhatAnotherProjectUses(t *testing.T) {
+	testtool.Slow(t)
 	c := newNetworkCloud(t)
 	c.switchProject("shop")
 	image := c.upload("base")
@@ -128,6 +130,7 @@ func TestProjectDeleteNeedsEveryRegion(t *testing.T) {
 }
 
 func TestAdministratorStopsAnotherProjectsJob(t *testing.T) {
+	testtool.Slow(t)
 	for _, before := range []string{"project enable shop", "project disable shop", "user delete alice",
 		"role revoke -project shop member alice"} {
 		t.Run(before, func(t *testing.T) { stopAnotherProjectsJob(t, before) })

@@ -18,6 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -100,6 +101,7 @@ func (g *guest) echo() {
 // TestRestart restarts the agents while datagrams cross a network, a router and an address
 // translation. None is lost.
 func TestRestart(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, external := l.newWorld(), l.external()
@@ -240,6 +242,7 @@ func TestMigration(t *testing.T) {
 
 // TestReports checks what the servers learn of ports.
 func TestReports(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 1)
 	h := l.hosts[0]

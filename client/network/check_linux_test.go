@@ -24,6 +24,7 @@ func (h *labHost) shell(script string) {
 
 // The check says what another machine finds when it pings a floating IP, and the guest keeps its device.
 func TestBridgeCheckAgreesWithFloatingIP(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	if _, err := exec.LookPath("iptables"); err != nil {
 		testtool.Missing(t, "iptables is not installed")

@@ -27,6 +27,7 @@ var convergenceSeeds = flag.Int("seeds", 2, "number of seeds for TestChangesConv
 // TestChangesConverge does random changes to a cloud, and compares each host with a new one that
 // builds the same view at once. It also simulates a reboot.
 func TestChangesConverge(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for seed := range uint64(*convergenceSeeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -59,6 +60,7 @@ func (s *space) udp(l *lab, at netip.AddrPort) (c *net.UDPConn) {
 
 // TestEgressModes takes a subnet through all modes, with guests on the gateway host and on another one.
 func TestEgressModes(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, external, open := l.newWorld(), l.external(), l.openGroup()
@@ -138,6 +140,7 @@ func TestEgressModes(t *testing.T) {
 // TestEgressWithForgedSources sends from a closed subnet with the addresses of an open one, and of none. Extra routes
 // stay open.
 func TestEgressWithForgedSources(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, external, open := l.newWorld(), l.external(), l.openGroup()
@@ -173,6 +176,7 @@ func TestEgressWithForgedSources(t *testing.T) {
 // TestGuestsCannotUseTheTransit sends to the MAC address at which the gateway host trusts the other hosts, with a
 // source in an open subnet. Either network may be the one that has this address.
 func TestGuestsCannotUseTheTransit(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, external, open := l.newWorld(), l.external(), l.openGroup()
@@ -203,6 +207,7 @@ func TestGuestsCannotUseTheTransit(t *testing.T) {
 
 // TestEgressOfIPv6 closes IPv6 in both directions, and keeps it inside the router.
 func TestEgressOfIPv6(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, open := l.newWorld(), l.openGroup()
@@ -241,6 +246,7 @@ func TestEgressOfIPv6(t *testing.T) {
 
 // TestBlackhole takes the target from a route of one subnet, whose packets must not take the default route instead.
 func TestBlackhole(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, external, open := l.newWorld(), l.external(), l.openGroup()

@@ -7,12 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // TestFence moves a gateway and a floating IP away from a host that does not learn of it. The host
 // must stop using both addresses, also after a restart, and use them again when they come back.
 func TestFence(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	stale, current := l.hosts[0], l.hosts[1]

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -57,6 +58,7 @@ func inGroup(groups ...structs.SecurityGroupID) func(*networks.Port) {
 // TestSecurityGroups checks every kind of rule with packets between two hosts, and between two
 // instances on one host.
 func TestSecurityGroups(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for name, hosts := range map[string]int{"two hosts": 2, "one host": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -131,6 +133,7 @@ func (l *lab) checkRules(client, server *guest, clients, servers structs.Securit
 // TestCutConnections checks that a connection ends when the rule or the membership that allowed it
 // goes, and works again when it comes back.
 func TestCutConnections(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	n := l.network(networks.Network{}, "10.0.0.0/24")

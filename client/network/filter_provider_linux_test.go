@@ -10,10 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 func TestProviderRules(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	n := l.network(networks.Network{}, "10.0.0.0/24", "fd00:1::/64")

@@ -70,6 +70,7 @@ func (l *lab) wantTenMbit(what string, from, at *space, to netip.Addr) {
 }
 
 func TestPortBandwidth(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 1)
 	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.0.0/24")
@@ -152,6 +153,7 @@ func TestOneOfTwoFiltersIsRemoved(t *testing.T) {
 }
 
 func TestExternalBandwidth(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 1)
 	h, w, external := l.hosts[0], l.newWorld(), l.external()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -205,6 +206,7 @@ func (h *labHost) connections(router structs.RouterID) (sources []string) {
 // as VRRP does. Instances on other hosts reach it, in the network and by the router, and the world
 // by a floating IP.
 func TestVirtualAddress(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 3)
 	w, external := l.newWorld(), l.external()

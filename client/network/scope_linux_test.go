@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // TestAddressScopes puts one of two subnets of a router into the scope of its external network, and takes it out.
 func TestAddressScopes(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	w, external, open := l.newWorld(), l.external(), l.openGroup()

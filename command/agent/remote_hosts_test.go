@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/config/configtest"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -53,6 +54,7 @@ func (r *rigged) runRemoteHosts(dir, token string, hosts ...string) error {
 }
 
 func TestRemoteHostsWithTLS(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	r, dir := startSecure(t, "verify_host_id = true"), t.TempDir()
 	token := func(host structs.HostID) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/redfish/testbmc"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/plugins/conformance"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -37,6 +38,7 @@ func (a allowed) Configure(ctx context.Context, c *driver.Configuration) error {
 }
 
 func TestConformance(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	conformance.Run(t, func(t testing.TB) *conformance.Harness {
 		l := newLab(t)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
@@ -200,6 +201,7 @@ func TestDamagedBlobs(t *testing.T) {
 
 // A server verifies its store periodically.
 func TestVerifyLoop(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{verify: 50 * time.Millisecond})
 	l := c.leader()
@@ -221,6 +223,7 @@ func TestVerifyLoop(t *testing.T) {
 
 // A new server has the image data when it gets its vote. Data that is lost does not delay that.
 func TestNewServerCopiesImagesBeforeItVotes(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 1)
 	l := c.leader()
@@ -235,6 +238,7 @@ func TestNewServerCopiesImagesBeforeItVotes(t *testing.T) {
 
 // Wiping the servers one by one loses no image, if each has its copies before the next is wiped.
 func TestImagesOutlastAllDisks(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	sha := upload(t, c.leader(), "i", []byte("some bytes"))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -40,6 +41,7 @@ func TestOneServer(t *testing.T) {
 
 // Every server returns a write that was acknowledged by any server.
 func TestReadYourWritesAnywhere(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.leader()
@@ -70,6 +72,7 @@ func TestReadYourWritesAnywhere(t *testing.T) {
 // A follower with a newer version may propose commands that the leader does not know. The leader
 // refuses them, and all servers continue to work.
 func TestUnknownTypeFromFollowerIsRefused(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	ctx := testContext(t)
@@ -188,6 +191,7 @@ func TestAllServersRestart(t *testing.T) {
 // A host without heartbeats is down at the end of its lease, and not before. When its client
 // returns, it is up.
 func TestLeaseEnds(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 1)
 	h := c.host("a")
@@ -213,6 +217,7 @@ func TestLeaseEnds(t *testing.T) {
 
 // After Spread, a majority of the servers has the data of an image, and every server can read it.
 func TestBlobsSpread(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	l := c.leader()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -27,6 +28,7 @@ func (m *member) awaitLag() {
 // A follower still has its leader, but its state does not move. It must be unhealthy, and end the
 // streams of its hosts.
 func TestStalledFollower(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	c := newClusterWith(t, 3, options{memory: true, ttl: time.Hour})
@@ -58,6 +60,7 @@ func TestStalledFollower(t *testing.T) {
 // Hosts choose a random server for each call, so one that is cut off must refuse them without waiting for
 // a leader.
 func TestCutOffFollowerRefusesHosts(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	o := options{net: newFaultNet(t), memory: true, ttl: time.Hour}
@@ -82,6 +85,7 @@ func TestCutOffFollowerRefusesHosts(t *testing.T) {
 
 // A server that restarts without a leader does not offer its old state for logins.
 func TestSynced(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	o := options{net: newFaultNet(t)}

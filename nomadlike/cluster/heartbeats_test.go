@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -105,6 +106,7 @@ func TestBeatReportsShareCommands(t *testing.T) {
 
 // All hosts go down, although one command for them would be too large.
 func TestManyLeasesEndAtOnce(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	l := newClusterWith(t, 1, options{memory: true}).leader()
 	tx := l.store.Begin(0)
@@ -124,6 +126,7 @@ func TestManyLeasesEndAtOnce(t *testing.T) {
 }
 
 func TestStretchedLeaseOutlastsItsLeader(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	const base = time.Minute // 18 hosts at one heartbeat a second
 	c := newClusterWith(t, 3, options{memory: true, ttl: base, beats: 1})

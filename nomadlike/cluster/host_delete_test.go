@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -14,6 +15,7 @@ import (
 // If the record of a host is deleted while its client is running, the client registers again. The
 // host gets a higher epoch and a lease, and continues to work.
 func TestDeletedHostComesBack(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	c := newClusterWith(t, 1, options{memory: true})

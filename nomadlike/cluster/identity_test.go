@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -26,6 +27,7 @@ func TestFollowerKnowsItsRevocations(t *testing.T) {
 
 // Once a revocation is acknowledged, every server either knows it or refuses to check tokens.
 func TestRevocationCountsOnEveryServer(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	o := options{memory: true, net: newFaultNet(t)}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
@@ -97,6 +98,7 @@ func readBlob(t *testing.T, m *member, sha string) string {
 // The leader is stopped during an import. Another server completes the import, and the partial data
 // of the old leader is removed.
 func TestAnImportSurvivesTheLeader(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{})
 	l := c.leader()
@@ -128,6 +130,7 @@ func TestAnImportSurvivesTheLeader(t *testing.T) {
 
 // Staged data remains available after the loss of the server that received it.
 func TestStagedBytesSurviveTheirServer(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{})
 	m := c.follower()

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -87,6 +88,7 @@ var leaseMargin = time.Duration(3*slowness()) * time.Second
 
 // A host without heartbeats is down when its lease has ended, and not before.
 func TestDownAfterTheLease(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 1, options{memory: true})
 	l := c.leader()
@@ -108,6 +110,7 @@ func TestDownAfterTheLease(t *testing.T) {
 // A new leader does not know when the old one renewed the leases, so it grants each host a full
 // one. These leases end, too.
 func TestLeaderChangeRenewsLeases(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true})
 	old := c.leader()
@@ -147,6 +150,7 @@ func TestLeaderChangeRenewsLeases(t *testing.T) {
 // A host also has a lease if its registration is committed after the server that accepted it has
 // lost leadership. Without a lease, the loss of the client would not be detected.
 func TestEveryLivingHostHasALease(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 1, options{memory: true})
 	l := c.leader()
@@ -189,6 +193,7 @@ func TestRegistrationCancelsLeaseEnd(t *testing.T) {
 // When gossip loses a client, its host gets no new instances, but it is down only at the end of its
 // lease. The next heartbeat makes it up again.
 func TestSuspect(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 1, options{memory: true, ttl: 8 * time.Second})
 	l := c.leader()
@@ -219,6 +224,7 @@ func TestSuspect(t *testing.T) {
 
 // A client that gossip lost while there was no leader is suspect as soon as there is one.
 func TestNewLeaderSuspects(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true, ttl: time.Hour})
 	l := c.leader()
@@ -256,6 +262,7 @@ func TestNewLeaderSuspects(t *testing.T) {
 // Two clients have the same host id, for example because a disk was copied. The newer session gets
 // the host, and all calls of the older one are refused.
 func TestOldSessionIsFenced(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true})
 	c.leader()

@@ -12,6 +12,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -249,6 +250,7 @@ func (r *running) restart(c *testCluster, m *member, o options, between func()) 
 // Clients read and write on random servers while leaders are stopped, isolated and asked to
 // transfer their leadership. The history must be linearizable.
 func TestLinearizable(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -326,6 +328,7 @@ func TestStaleReadsAreCaught(t *testing.T) {
 // A follower can apply a write before the leader does. A reader that has seen it there must not miss it
 // on another server: a host would not find the instance that it was just told to build.
 func TestReadHasWhatAFollowerShowed(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	ctx, l, f := testContext(t), c.leader(), c.follower()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
@@ -53,6 +54,7 @@ func requireKind(t *testing.T, err error, k structs.Kind, says string) {
 // A stopped server can be removed through any server, and the others continue to work. A running
 // one cannot be removed.
 func TestRemovePeer(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	c := newClusterWith(t, 3, options{memory: true})
@@ -85,6 +87,7 @@ func TestRemovePeer(t *testing.T) {
 // Concurrent removals are executed one after the other, each server is removed once, and the
 // cluster continues to work.
 func TestRemovePeersAtOnce(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	ctx := testContext(t)
 	c := newClusterWith(t, 5, options{memory: true})
@@ -189,6 +192,7 @@ func (c *testCluster) awaitVote(voter *member) {
 
 // Members that only claim in gossip to be servers change nothing in Raft.
 func TestGossipMakesNoPeers(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{net: newFaultNet(t), memory: true}
 	c := newClusterWith(t, 3, o)
@@ -216,6 +220,7 @@ func TestGossipMakesNoPeers(t *testing.T) {
 
 // A new server gets a vote only if it follows the leader.
 func TestPromotion(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 1)
 	l := c.leader()
@@ -232,6 +237,7 @@ func TestPromotion(t *testing.T) {
 // In a large pool, gossip can take minutes to tell the leader of a new server. To imitate that, the
 // new server here joins nobody.
 func TestLeaderFindsASuccessorThatGossipHasMissed(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{memory: true}
 	c := newClusterWith(t, 3, o)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -54,6 +55,7 @@ func TestNewerHasAcknowledgedWrites(t *testing.T) {
 
 // On a server without contact to the leader, Newer returns after its timeout.
 func TestNewerWithoutLeader(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{net: newFaultNet(t)}
 	c := newClusterWith(t, 3, o)

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -57,6 +58,7 @@ func (i *inbox) names(t testing.TB) (names []string) {
 // Leaders are stopped one after the other while keypairs are created. The sink must receive every
 // notification in order, and repeated ones with the same id and the same bytes.
 func TestNotificationsSurviveLeaders(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	in := &inbox{}
 	o := options{duties: func() []Duty {
@@ -124,6 +126,7 @@ func (k *kept) Deliver(ctx context.Context, n *notification.Notification) error 
 
 // Leaders are stopped around the end of a period. Only one of them may report the period.
 func TestUsageAuditSurvivesLeaders(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	sink := &kept{ids: map[string]int{}}
 	var over atomic.Bool

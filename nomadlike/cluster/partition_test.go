@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -37,6 +38,7 @@ const lateBy = 30 * time.Second
 // stop. The other servers continue to work. After the partition, all servers must have the same
 // state with all acknowledged writes.
 func TestLeaderCutOff(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for name, x := range map[string]struct {
 		out, in  flowMode
@@ -206,6 +208,7 @@ func TestFollowerCutOff(t *testing.T) {
 // Without a majority, servers answer neither writes nor reads. They continue without intervention
 // when the network works again.
 func TestNoMajority(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{net: newFaultNet(t), memory: true}
 	c := newClusterWith(t, 3, o)
@@ -266,6 +269,7 @@ func TestStopWhileCutOff(t *testing.T) {
 // An unconditional write is not repeated when its response is lost, because another client's write
 // may have been acknowledged in between.
 func TestLostAnswerIsNoSecondWrite(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{net: newFaultNet(t), memory: true}
 	c := newClusterWith(t, 3, o)
@@ -292,6 +296,7 @@ func TestLostAnswerIsNoSecondWrite(t *testing.T) {
 
 // A former leader does not forward the proposals of its duties to the new leader.
 func TestDutiesDoNotForward(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true})
 	c.leader()

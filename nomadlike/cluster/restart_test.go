@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -26,6 +27,7 @@ var often = consensus.Tuning{SnapshotThreshold: 20, SnapshotInterval: 50 * time.
 // acknowledged write may be lost, the history must be linearizable, and all servers must have the
 // same state in the end, whether they received entries or snapshots.
 func TestRestartsUnderLoad(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -118,6 +120,7 @@ func eventuallyFlavor(t *testing.T, m *member, id string) {
 // was on the disk, too), or with a new id and address. It receives the whole state, and Raft's
 // configuration is updated.
 func TestEmptyDisk(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	for name, x := range map[string]struct{ newID, newAddr bool }{"same id": {false, false}, "new id": {true, false},
 		"new id and address": {true, true}} {
@@ -174,6 +177,7 @@ func TestEmptyDisk(t *testing.T) {
 // Two of three servers lose their disks. They must not found a new cluster, because they would
 // overwrite the state of the third. An operator must decide what to do.
 func TestEmptyMajorityFoundsNothing(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{})
 	l := c.leader()
@@ -208,6 +212,7 @@ func TestEmptyMajorityFoundsNothing(t *testing.T) {
 // One server misses a write, and another one loses its disk. The two must not elect a leader, which
 // would delete the write from the third.
 func TestEmptyServerElectsNobody(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	var o options
 	c := newClusterWith(t, 3, o)
@@ -236,6 +241,7 @@ func TestEmptyServerElectsNobody(t *testing.T) {
 // A leader does not notice that another one was elected, as in a paused virtual machine. One of the
 // voters loses its disk, and so forgets the election. It must not give the former leader a majority.
 func TestEmptyServerRefusesFormerLeader(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{net: newFaultNet(t)}
 	c := newClusterWith(t, 3, options{net: o.net, raft: consensus.Tuning{Multiplier: 80}}) // leads for 40 s alone

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
@@ -121,6 +122,7 @@ func TestCreateIsNotRepeatedAfterARestore(t *testing.T) {
 
 // The repetitions have passed the follower's check, and reach the leader all through the restore.
 func TestLeaderRefusesRepetitionsFromBeforeARestore(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	l, f := c.leader(), c.follower()
@@ -154,6 +156,7 @@ func TestLeaderRefusesRepetitionsFromBeforeARestore(t *testing.T) {
 
 // A first attempt is delayed until after its repetition and a restore.
 func TestLeaderRefusesFirstAttemptFromBeforeARestore(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	l, f := c.leader(), c.follower()

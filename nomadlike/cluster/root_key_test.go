@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 )
@@ -18,6 +19,7 @@ import (
 // The root key is rotated while a server is away. That server gets the key and a snapshot when it
 // returns, no file shows the state, and the key file of one server opens the files of the others.
 func TestRootKey(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	const secret = "not-for-the-disk"
 	o := options{raft: consensus.Tuning{TrailingLogs: 1}}

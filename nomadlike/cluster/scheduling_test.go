@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/broker"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -52,6 +53,7 @@ func TestPendingEvaluationsOutliveTheLeader(t *testing.T) {
 
 // Workers on followers place instances, too, over RPC.
 func TestFollowersSchedule(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{net: newFaultNet(t), memory: true}
 	c := newClusterWith(t, 3, o)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -27,6 +28,7 @@ var faulty = fsm.Register(30_000, "faulty", func(tx *state.Txn, _ *fsm.None) (fs
 })
 
 func TestOperatorSkipsAnEntryThatPanics(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	fixed := func(tx *state.Txn) { tx.NextNum("faulty") }
 	broken := func(tx *state.Txn) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -49,6 +50,7 @@ func TestDeadServer(t *testing.T) {
 
 // A server is replaced by one with another address. The leader removes the old one by itself.
 func TestDeadServerIsRemoved(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	o := options{memory: true, dead: 3 * surveyInterval}
 	c := newClusterWith(t, 3, o)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -14,6 +15,7 @@ import (
 
 // The times are in the state, so a new leader ends what has begun under another.
 func TestResizesAndRescuesTimeOut(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true})
 	l, ctx := c.leader(), testContext(t)

@@ -1,6 +1,10 @@
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+)
 
 // refuseCalls breaks the connections that others open to addr, but not those that its server opens.
 func (n *faultNet) refuseCalls(addr string) {
@@ -17,6 +21,7 @@ func (n *faultNet) refuseCalls(addr string) {
 }
 
 func TestLeaderThatAcceptsNoConnectionsYields(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	n := newFaultNet(t)
 	c := newClusterWith(t, 3, options{memory: true, net: n})

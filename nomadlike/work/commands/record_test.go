@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -170,6 +171,7 @@ func (r *recorder) run(log [][]byte, rounds int) {
 // A command with random content is applied or refused. It must not panic, for it would do so on
 // every server, and again at each start.
 func TestRandomCommandsDoNotPanic(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := everyCommand(t)
 	for seed := range uint64(3) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
 
@@ -35,6 +36,7 @@ func boundaries(a answers) []int {
 // response, as administrator and as user, and compares the keys and types of the responses with
 // Nova's.
 func TestAnswersAtEveryBoundary(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	c := newCloud(t)
 	h := c.Core.AddHost("host-1")

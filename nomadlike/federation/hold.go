@@ -172,3 +172,14 @@ func (f *Federation) Follow(ctx context.Context) error {
 	}
 	return nil
 }
+
+// checkNotDeposed returns an error in a former authority that is held. Its tables still name itself, so a third
+// region would take them for the original.
+func (f *Federation) checkNotDeposed(st state.Reader) error {
+	successor := regions.Followed(st)
+	if successor != "" && regions.GetFederation(st).Version.Authority == f.cfg.Region {
+		return structs.Errorf(structs.KindConflict, "region %s is held, because region %s was promoted", f.cfg.Region,
+			successor)
+	}
+	return nil
+}

@@ -243,6 +243,9 @@ func TestFormerAuthorityNeedsConsent(t *testing.T) {
 			all := east.Federation.Survey(t.Context())
 			require.Contains(t, all[0].Hold, "newer")
 			require.True(t, all[1].Authoritative)
+			_, err := east.Federation.rpcHandOver(t.Context(), "west",
+				&regions.PromoteRequest{From: regions.GetFederation(east.Stale()).Version.Epoch})
+			require.ErrorContains(t, err, "west was promoted", "a third region may know only of east")
 
 			if choice == "follow" {
 				require.NoError(t, east.Follow(t.Context()))

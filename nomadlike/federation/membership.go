@@ -269,7 +269,14 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 }
 
 func (f *Federation) rpcHandOver(ctx context.Context, from string, req *regions.PromoteRequest) (*structs.Ack, error) {
+	st, err := f.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.checkNotDeposed(st); err != nil {
+		return nil, err
+	}
 	req.Name, req.Now = from, now()
-	_, err := regions.Promote.Propose(ctx, f.core, req)
+	_, err = regions.Promote.Propose(ctx, f.core, req)
 	return &structs.Ack{}, err
 }

@@ -16,7 +16,9 @@ func (f *Federation) Metrics(set gauges.Set) {
 	st := f.core.Stale()
 	if regions.Followed(st) != "" {
 		set(metricHeld, gauges.OneIf(regions.GetHold(st) != nil))
-		set(metricAge, now().Sub(regions.CopiedAt(st)).Seconds())
+		if regions.CopiedAt(st) != 0 || regions.GetHold(st) == nil { // a former authority has made no copy
+			set(metricAge, now().Sub(regions.CopiedAt(st)).Seconds())
+		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

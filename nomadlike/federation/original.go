@@ -90,6 +90,9 @@ func (f *Federation) sendChanges(ctx context.Context, s rpc.Stream, copied [][]b
 		if regions.GetFederation(st).Version.Pending() {
 			return structs.Errorf(structs.KindUnavailable, "region %s has not copied the identities yet", f.cfg.Region)
 		}
+		if err := f.checkNotDeposed(st); err != nil {
+			return err
+		}
 		var rows []state.Row
 		var buckets []byte
 		ws := state.NewWatchSet()

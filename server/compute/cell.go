@@ -32,17 +32,9 @@ type Cell struct {
 	Port       int
 }
 
-// topCell returns the name of the parent.
-func topCell(rd state.Reader) string {
-	if f := regions.GetFederation(rd); f != nil {
-		return f.Version.Authority
-	}
-	return regions.Own(rd)
-}
-
 func cellOf(rd state.Reader, r *regions.Region) Cell {
 	c := Cell{Name: r.Name, Type: "child"}
-	if r.Name == topCell(rd) {
+	if r.Name == regions.Authority(rd) {
 		c.Type = "parent"
 	}
 	if len(r.Servers) > 0 {
@@ -56,7 +48,7 @@ func cellOf(rd state.Reader, r *regions.Region) Cell {
 // neighbours returns the parent of this region, or its children.
 func neighbours(rd state.Reader) (cells []Cell) {
 	for r := range regions.All(rd) {
-		if own := regions.Own(rd); r.Name != own && (topCell(rd) == own || topCell(rd) == r.Name) {
+		if own := regions.Own(rd); r.Name != own && (regions.Authority(rd) == own || regions.Authority(rd) == r.Name) {
 			cells = append(cells, cellOf(rd, r))
 		}
 	}

@@ -115,9 +115,9 @@ func hintedRegion(caller policy.Caller, rd state.Reader, hints map[string]any) (
 		switch {
 		case !caller.IsAdmin():
 			return "", forbidden("Only administrators may use the hint target_cell (want the hint region).")
-		case nested && (parent != topCell(rd) || cell == parent) || cell == "" || cell == federation.Any:
+		case nested && (parent != regions.Authority(rd) || cell == parent) || cell == "" || cell == federation.Any:
 			return "", invalid("invalid hint target_cell %.140q (want a region, or %s! and another region)", path,
-				topCell(rd))
+				regions.Authority(rd))
 		case name != "" && name != cell:
 			return "", invalid("the hints region and target_cell differ (want one of them)")
 		}

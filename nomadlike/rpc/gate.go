@@ -100,13 +100,12 @@ func (g *gate) admit(processors int, waiting func() uint64) {
 }
 
 // passNext lets one handshake or message pass, and returns its cost, or 0 when the server closes. A spare
-// connection passes only if nothing else waits.
+// connection passes only if no other handshake waits. It does not yield to messages, because the other server of
+// its host may have died without closing its connections.
 func (g *gate) passNext() int {
 	select {
 	case <-g.handshakes:
 		return handshakeCost
-	case <-g.messages:
-		return 1
 	default:
 	}
 	select {

@@ -4,8 +4,10 @@ package notes
 import (
 	"bytes"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -36,19 +38,20 @@ func Open(dir string) *Folder {
 	f := &Folder{dir: dir, files: map[string]bool{}, lines: map[string][]byte{}}
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if e.Name() == journal {
-			f.readJournal()
-		} else {
-			f.files[e.Name()] = true
-		}
+		f.files[e.Name()] = true
+	}
+	if f.files[journal] {
+		delete(f.files, journal)
+		f.lines, _ = f.readJournal()
 	}
 	return f
 }
 
 func (f *Folder) path(name string) string { return filepath.Join(f.dir, filepath.Base(name)) }
 
-func (f *Folder) readJournal() {
-	text, _ := os.ReadFile(f.path(journal))
+func (f *Folder) readJournal() (map[string][]byte, error) {
+	lines := map[string][]byte{}
+	text, err := os.ReadFile(f.path(journal))
 	for line := range bytes.Lines(text) {
 		var name, encoded string
 		var sum uint32
@@ -57,9 +60,10 @@ func (f *Folder) readJournal() {
 		}
 		data, err := base64.StdEncoding.DecodeString(encoded)
 		if err == nil && crc32.ChecksumIEEE(data) == sum {
-			f.lines[name] = data
+			lines[name] = data
 		}
 	}
+	return lines, err
 }
 
 // appendLine begins with the line break, because a crash may have cut the line before.
@@ -164,7 +168,10 @@ func (f *Folder) Remove(names ...string) {
 func (f *Folder) remove(names []string) {
 	// The journal comes first: a line that outlasts its file would bring an older note back.
 	if slices.ContainsFunc(names, func(name string) bool { return f.lines[name] != nil }) {
-		kept := maps.Clone(f.lines)
+		kept, err := f.readJournal() // again, because Open may have failed to read it
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return
+		}
 		for _, name := range names {
 			delete(kept, name)
 		}

@@ -87,10 +87,10 @@ check: test lint race sim-test ## Linters, all unit tests, the race detector, an
 
 # The tests of SEQUENTIAL mostly compute, and take ten times as long with the race detector. `make e2e-long`
 # runs them with it too, and with all cases of properties.
-SEQUENTIAL := server/[a-z]*/api(/.*)?|server/(walk|lists|httpapi/schema)|command(/jobfile|/agent/config)?|internal/docs
+SEQUENTIAL := server/[a-z]*/api(/.*)?|server/(tests/.*|httpapi/schema)|command(/jobfile|/agent/config)?|internal/docs
 SEQUENTIAL := $(SEQUENTIAL)|nomadlike/(entity/.*|work/commands|state/btree|scheduler|whatif)|plugins/selinux|drivers/hyperv
 # `make test` has run all other packages whole.
-PARTLY_TESTED = $$(git grep -lE 'testtool\.|released\.|testing\.Short|build !quick' -- '*.go' | xargs dirname | sort -u | sed 's|^|./|')
+PARTLY_TESTED = $$(git grep -lE 'testtool\.|released\.|rapid\.|testing\.Short|build !quick' -- '*.go' | xargs dirname | sort -u | sed 's|^|./|')
 RACE_PACKAGES = $$(go list ./... | grep -vxE '$(MODULE)/($(SEQUENTIAL))' | \
 	grep -vx $(patsubst ./%,-e $(MODULE)/%,$(SERVICES) ./drivers/libvirt ./internal/lint))
 .PHONY: race race-build race-services

@@ -22,6 +22,9 @@ import (
 
 func TestDriverCheck(t *testing.T) {
 	testtool.Slow(t)
+	// Go keeps the result of a test until a file changes that the test has looked at.
+	require.FileExists(t, "../plugins/example/example.go")
+	require.FileExists(t, "../plugins/example/kilonova-driver-example/main.go")
 	program := filepath.Join(t.TempDir(), "driver")
 	out, err := exec.Command("go", "build", "-o", program, "../plugins/example/kilonova-driver-example").
 		CombinedOutput()

@@ -146,6 +146,8 @@ func (l *lab) harness(host string) *conformance.Harness {
 }
 
 func TestConformance(t *testing.T) {
+	// Go keeps the result of a test until a file changes that the test has looked at.
+	require.FileExists(t, "testvcenter/simulator/main.go")
 	t.Parallel()
 	testtool.Slow(t)
 	conformance.Run(t, func(t testing.TB) *conformance.Harness { return newLab(t).harness("c0") })

@@ -26,6 +26,7 @@ type run struct {
 	stamp
 	Seconds int      `json:"seconds"`
 	Done    []string `json:"done,omitempty"` // STEP or STEP/TEST, until all have passed
+	Failed  bool     `json:"failed,omitempty"`
 }
 
 // readRecord returns the entries by suite.

@@ -20,6 +20,13 @@ func (c *checkout) runSuite(s suite) error {
 	if err != nil {
 		return err
 	}
+	untracked, err := c.listFiles("--others", ".")
+	if err != nil {
+		return err
+	}
+	if len(untracked) > 0 {
+		fmt.Fprintln(c.out, "suites: the pass holds in other clones only if you commit", strings.Join(untracked, " "))
+	}
 	e := st.entry
 	if st.resumable() {
 		fmt.Fprintf(c.out, "suites: %s resumes after %s\n", s.name, strings.Join(e.Begun.Done, " "))
@@ -50,19 +57,19 @@ func (c *checkout) runSuite(s suite) error {
 			e.Begun.Done = slices.DeleteFunc(e.Begun.Done, func(part string) bool {
 				return strings.HasPrefix(part, step.name+"/")
 			})
-			err = errors.Join(err, c.save(e))
 		}
 		if err == nil {
 			err = passed(step.name)
 		}
 		if err != nil {
-			failures = append(failures, fmt.Errorf("%s failed in its step %s: %w", s.name, step.name, err))
+			e.Begun.Failed = true
+			failures = append(failures, fmt.Errorf("%s failed in its step %s: %w", s.name, step.name, err), c.save(e))
 		}
 	}
 	if len(failures) > 0 {
 		return errors.Join(failures...)
 	}
-	e.Begun.Done = nil
+	e.Begun.Done, e.Begun.Failed = nil, false
 	return c.save(entry{Suite: s.name, Passed: e.Begun})
 }
 

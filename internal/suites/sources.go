@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // stamp identifies the sources that a suite has run on.
@@ -41,8 +42,11 @@ func (c *checkout) stampOf(s suite) (stamp, error) {
 
 // files lists the files that match patterns of git, without docs and the record.
 func (c *checkout) files(patterns ...string) ([]string, error) {
-	args := []string{"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--",
-		":!*.md", ":!website/docs", ":!" + recordFile}
+	return c.listFiles("-co", patterns...) // tracked and others
+}
+
+func (c *checkout) listFiles(which string, patterns ...string) ([]string, error) {
+	args := []string{"ls-files", "-z", which, "--exclude-standard", "--", ":!*.md", ":!website/docs", ":!.ci/*passes*"}
 	git := exec.Command("git", append(args, patterns...)...)
 	git.Dir = c.dir
 	git.Stderr = c.out
@@ -61,7 +65,7 @@ func (c *checkout) hash(patterns ...string) (string, error) {
 	sum := sha256.New()
 	for _, name := range names {
 		data, err := os.ReadFile(filepath.Join(c.dir, name))
-		if errors.Is(err, fs.ErrNotExist) { // its deletion is not staged yet
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR) { // deleted, or a link to a folder
 			continue
 		}
 		if err != nil {

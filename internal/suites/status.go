@@ -33,7 +33,9 @@ func (c *checkout) statusOf(s suite) (status, error) {
 	return st, err
 }
 
-func (s status) current() bool { return s.Passed != nil && s.Passed.stamp == s.present }
+func (s status) failed() bool { return s.Begun != nil && s.Begun.Failed }
+
+func (s status) current() bool { return !s.failed() && s.Passed != nil && s.Passed.stamp == s.present }
 
 func (s status) resumable() bool { return s.Begun != nil && s.Begun.Own == s.present.Own }
 
@@ -54,6 +56,10 @@ func (s status) duration() time.Duration {
 
 func (s status) String() string {
 	switch {
+	case s.failed():
+		return "OUTDATED: its run of " + s.Begun.Date + " has failed"
+	case s.resumable() && !s.current():
+		return fmt.Sprintf("OUTDATED: its run of %s has stopped after %d parts", s.Begun.Date, len(s.Begun.Done))
 	case s.Passed == nil:
 		return "OUTDATED: no pass on record"
 	case s.current():

@@ -34,7 +34,7 @@ func newLab(t *testing.T, suites ...suite) lab {
 
 func simple(name string, when occasion) suite {
 	return suite{name: name, own: name, when: when, estimate: 10 * time.Minute,
-		steps: []step{{name: "only", command: "echo " + name + " >>ran.md; test ! -e " + name + "/broken"}}}
+		steps: []step{{name: "only", command: "echo " + name + " >>ran.md; test ! -e " + name + "/broken*"}}}
 }
 
 func (l lab) write(name, text string) {
@@ -77,6 +77,10 @@ func TestCIRunsChangedSuitesAndFillsItsTimeWithOthers(t *testing.T) {
 	l.write("b/broken", "")
 	require.ErrorContains(t, l.expect("b a", "ci", early), "b failed")
 	require.Error(t, l.expect("b", "ci", late), "a failure is no pass")
+
+	l.write("a/broken.md", "")
+	require.Error(t, l.expect("a", "run", "a"))
+	require.Error(t, l.expect("b a", "ci", early), "a failure on the same sources cancels the pass")
 }
 
 func TestOldestPassComesFirst(t *testing.T) {

@@ -15,7 +15,7 @@ func TestUnversionedEventsInTheLog(t *testing.T) {
 	h.settings.NotifyOnStateChange = NoUpdates
 	h.script("host keypair create attach_volume lock unlock rebuild host2 resize confirmResize")
 	var log strings.Builder
-	w := &worker{route: Route{Format: Unversioned, Events: []string{"compute.*"},
+	w := &worker{cfg: &Config{}, route: Route{Format: Unversioned, Events: []string{"compute.*"},
 		Sink: NewLog("all", hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true}))}}
 	require.True(t, w.deliver(t.Context(), h.sent))
 	var events []string

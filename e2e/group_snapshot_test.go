@@ -147,7 +147,16 @@ func (g *groupTest) take() string {
 	return g.must(http.MethodPost, "group_snapshots", `{"group_snapshot": {"group_id": %q}}`, g.group)
 }
 
+// drop deletes a group snapshot. A host that was killed may have gone down, and reports its stores a little after
+// its return.
 func (g *groupTest) drop(id string) {
+	eventually(g.t, 2*time.Minute, "the stores are up", func() error {
+		services, err := g.cloud.send(http.MethodGet, volumeURL(g.cloud)+"os-services", "")
+		if err == nil && strings.Contains(string(services), `"down"`) {
+			err = fmt.Errorf("services: %s", services)
+		}
+		return err
+	})
 	g.must(http.MethodDelete, "group_snapshots/"+id, "")
 	g.awaitGone("group_snapshots/" + id)
 }

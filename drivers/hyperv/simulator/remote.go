@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 )
@@ -179,6 +180,9 @@ func (c *Client) open(ctx context.Context, r request) (net.Conn, response, error
 }
 
 func contextOr(ctx context.Context, err error) error {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		<-ctx.Done() // a dial can notice the deadline before the context does
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

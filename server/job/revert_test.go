@@ -323,3 +323,20 @@ func TestCountIsKeptIfTheFirstSuccessOvertakesASubmission(t *testing.T) {
 		c.requireDeployed(3, 2)
 	})
 }
+
+func TestRevertWithdrawsAReplacementThatAUserHasDelayed(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := checked(1, "1", "0")
+		c.settle(spec)
+		first := c.instance(0).ID
+		spec.Groups[0].ConfigDrive = true
+		require.NoError(t, c.submit(alice, spec))
+		time.Sleep(time.Second) // in a bubble; hosts do nothing meanwhile
+		c.requireStates(jobs.SlotChanging)
+		require.NoError(t, c.Compute.Rebuild(c.ctx, alice, first, compute.RebuildSpec{ImageID: nextID}))
+		c.order(jobs.Fail)
+		c.pass(time.Minute)
+		c.requireStates(available)
+		require.Equal(t, first, c.instance(0).ID)
+	})
+}

@@ -77,9 +77,14 @@ func (s situation) replaceInstead() (next step, goesOn bool) {
 
 // untouched reports whether the slot's task can be withdrawn, because it has at most stopped the guest.
 func (s situation) untouched() bool {
+	if s.Prior == nil || s.Repairs > 0 || s.ins.VM == instances.VMSoftDeleted || s.tried(instances.OpDelete) != nil {
+		return false
+	}
+	if s.Task == jobs.TaskReplace { // a user may resize or rebuild meanwhile, which is no reason to go on
+		return s.ins.VM != instances.VMError || !s.failed(instances.OpRebuild)
+	}
 	resized := s.tried(instances.OpResize) != nil && !s.failed(instances.OpResize)
-	return s.Prior != nil && s.Repairs == 0 && !resized && s.ins.VM != instances.VMSoftDeleted &&
-		s.tried(instances.OpRebuild, instances.OpRevertResize, instances.OpDelete) == nil
+	return !resized && s.tried(instances.OpRebuild, instances.OpRevertResize) == nil
 }
 
 // superseded reports whether the slot was to lose its guest for a version that has failed or has a successor.

@@ -211,6 +211,9 @@ func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<
 			Done: true, MemoryTotal: memory, Err: d.carry(m, s.latency["live_migrate"], memory, ch)}
 		d.mu.Lock()
 		delete(d.moving, req.InstanceID)
+		if g := d.guests[req.InstanceID]; last.Err == "" && (g == nil || g.State != stateDefined) {
+			last.Err = "the guest was destroyed during its migration"
+		}
 		if crash == nil && failure != nil && last.Err == "" {
 			last.Err = failure.failure.Message // after the effect of a migration is at its end
 		} else if w := decodeWire(req.CheckData); last.Err == "" && !w.waits(req.InstanceID) {

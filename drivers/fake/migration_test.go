@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -230,4 +231,16 @@ func TestLiveMigrationBetweenMachines(t *testing.T) {
 		require.Empty(t, left)
 		source, destination, here, there = destination, source, there, here
 	}
+}
+
+func TestDestroyedGuestDoesNotArrive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, map[string]any{"latency": map[string]string{"live_migrate": "1s"}})
+		spec := create(t, d, "g")
+		progress, err := d.LiveMigrate(t.Context(), migrate(spec, "m", 1))
+		require.NoError(t, err)
+		require.NoError(t, d.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: *op("g", "d")}))
+		require.Contains(t, last(t, progress).Err, "destroyed")
+	})
 }

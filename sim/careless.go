@@ -3,7 +3,6 @@ package sim
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -157,8 +156,7 @@ func (c careless) changeInstance(slot *jobs.Slot) (string, error) {
 		return "rebuild the instance", c.compute.Rebuild(c.ctx, administrator, id,
 			compute.RebuildSpec{ImageID: pick(jobImages...)})
 	case n == 4:
-		tag := fmt.Sprint(time.Now().UnixNano()) // the ledger takes two equal commands for a repetition
-		return "tag the instance", errorOf(c.compute.ReplaceTags(c.ctx, administrator, id, []string{tag}))
+		return "tag the instance", errorOf(c.compute.ReplaceTags(c.ctx, administrator, id, []string{"careless"}))
 	}
 	return "reset the instance", c.compute.ResetState(c.ctx, administrator, id, instances.VMError)
 }

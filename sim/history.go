@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/sim/seeded"
 )
 
@@ -101,6 +102,7 @@ func (w *world) checkLog() {
 type replayed map[uint64]state.Reader
 
 func (w *world) replay(log []*raft.Log) replayed {
+	orphans := map[structs.InstanceID]structs.HostID{}
 	store := state.NewStore()
 	store.KeepDecoded(1) // packing must have no effect, and the servers have too few entities for it
 	store.OnCommit(func(index uint64, changes []state.Change) {
@@ -123,7 +125,7 @@ func (w *world) replay(log []*raft.Log) replayed {
 		r := store.Snapshot()
 		states[r.Index()] = r
 		w.verify(appliedOnce, w.ledger.applied(l.Data, results))
-		w.verify(claimsMatch, atIndex(r.Index(), checkClaims(r)))
+		w.verify(claimsMatch, atIndex(r.Index(), checkClaims(r, orphans)))
 		w.verify(groupsHold, atIndex(r.Index(), checkGroups(r, left)))
 		w.verify(quotaMatches, atIndex(r.Index(), cmp.Or(checkQuota(r, project), checkQuota(r, jobProject))))
 		w.verify(addressesUnique, atIndex(r.Index(), checkAddresses(r)))

@@ -71,10 +71,15 @@ func (w *world) verify(i invariant, err error) bool {
 	return err == nil
 }
 
-func checkClaims(r state.Reader) error {
+// It notes orphans in found. They take room on their hosts whether there is any or not, also after their adoption.
+func checkClaims(r state.Reader, found map[structs.InstanceID]structs.HostID) error {
+	scheduled := map[structs.HostID]instances.Resources{}
 	used, placed := map[structs.HostID]instances.Resources{}, map[structs.InstanceID]bool{}
 	for c := range instances.AllClaims(r) {
 		used[c.HostID] = used[c.HostID].Add(c.Resources)
+		if found[c.InstanceID] != c.HostID {
+			scheduled[c.HostID] = scheduled[c.HostID].Add(c.Resources)
+		}
 		ins := instances.GetInstance(r, c.InstanceID)
 		if ins == nil || ins.Deleted() {
 			return fmt.Errorf("%s does not exist, but has a claim on %s", c.InstanceID, c.HostID)
@@ -94,11 +99,13 @@ func checkClaims(r state.Reader) error {
 	orphans := map[structs.HostID]instances.Resources{}
 	for o := range instances.Orphans(r) {
 		orphans[o.HostID] = orphans[o.HostID].Add(o.Used)
+		found[o.Guest.InstanceID] = o.HostID
 	}
 	cluster := settings.GetClusterSettings(r)
 	for u := range instances.HostUsages(r) {
 		capacity := instances.GetHost(r, u.HostID).Capacity(cluster)
-		if u.Used != used[u.HostID].Add(orphans[u.HostID]) || !used[u.HostID].Fits(capacity) || u.Building < 0 {
+		if u.Used != used[u.HostID].Add(orphans[u.HostID]) || !scheduled[u.HostID].Fits(capacity) ||
+			u.Building < 0 {
 			return fmt.Errorf("%s has claims of %v, a usage of %v with %d builds, and a capacity of %v", u.HostID,
 				used[u.HostID], u.Used, u.Building, capacity)
 		}

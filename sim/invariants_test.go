@@ -17,7 +17,7 @@ func TestChecksRefuseBrokenState(t *testing.T) {
 	instances.PutInstance(tx, &instances.Instance{ID: "vm", ProjectID: project, HostID: "host", OperationID: "op"})
 	tx.Commit()
 	r := store.Snapshot()
-	require.ErrorContains(t, checkClaims(r), "without a claim")
+	require.ErrorContains(t, checkClaims(r, nil), "without a claim")
 	require.ErrorContains(t, checkQuota(r, project), "its usage is")
 	require.ErrorContains(t, checkOperations(r), "does not run")
 	require.ErrorContains(t, replayed{1: empty}.compare("server", r), "differs")

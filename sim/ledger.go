@@ -13,13 +13,14 @@ import (
 type ledger struct {
 	mu     sync.Mutex
 	seen   uint64            // highest index of a read or an acknowledged write
-	writes map[string]*write // by keyOf, which is unique
+	writes map[string]*write // by keyOf
 }
 
 type write struct {
 	what         string
 	acknowledged uint64 // index; 0 without an acknowledgement
 	applied      uint64 // index in the final log
+	open         int    // proposals without a success in that log; two calls can make the same command
 }
 
 // keyOf returns the body of a command in one form, because fsm.Fit may encode it again on its way
@@ -45,6 +46,10 @@ func (l *ledger) put(key string, w *write) {
 	if l.writes == nil {
 		l.writes = map[string]*write{}
 	}
+	if old := l.writes[key]; old != nil {
+		w.open += old.open
+		w.acknowledged = max(w.acknowledged, old.acknowledged)
+	}
 	l.writes[key], l.seen = w, max(l.seen, w.acknowledged)
 }
 
@@ -57,7 +62,7 @@ type recorder struct {
 
 func (r recorder) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
 	key := keyOf(fsm.Item{Type: typ, Body: body})
-	r.ledger.put(key, &write{what: r.what})
+	r.ledger.put(key, &write{what: r.what, open: 1})
 	index, result, err := r.server.Propose(ctx, typ, body)
 	if err == nil {
 		r.ledger.put(key, &write{what: r.what, acknowledged: index})
@@ -76,10 +81,11 @@ func (l *ledger) applied(entry []byte, results any) error {
 		if w == nil || result.Err != nil {
 			continue
 		}
-		if w.applied != 0 && !fsm.Repeatable(item.Type) {
+		if w.open == 0 && !fsm.Repeatable(item.Type) {
 			return fmt.Errorf("%q was applied at #%d and at #%d", w.what, w.applied, result.Index)
 		}
 		w.applied = result.Index
+		w.open--
 	}
 	return err
 }

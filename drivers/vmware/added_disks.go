@@ -1,8 +1,10 @@
 package vmware
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/vmware/govmomi/object"
@@ -10,9 +12,12 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 )
 
+// maxConfigDriveKB is the size of the largest config drive, which is one with FAT.
+const maxConfigDriveKB = 64 << 10
+
 // made reports whether the driver has made one of a VM's disks. The records of an incomplete import and
-// of an earlier release have no UUIDs. Their disks are known by place: the first units of SCSI bus 0.
-func (r record) made(devices object.VirtualDeviceList, disk *types.VirtualDevice) bool {
+// of an earlier release have no UUIDs. Their disks are on the first units of SCSI bus 0.
+func (r record) made(devices object.VirtualDeviceList, disk *types.VirtualDisk) bool {
 	if len(r.DiskUUIDs) > 0 {
 		return slices.Contains(r.DiskUUIDs, diskUUID(disk))
 	}
@@ -20,11 +25,37 @@ func (r record) made(devices object.VirtualDeviceList, disk *types.VirtualDevice
 	if !ok || disk.UnitNumber == nil {
 		return false
 	}
-	return controller.GetVirtualSCSIController().BusNumber == 0 && int(*disk.UnitNumber) < r.Disks
+	inPlace := controller.GetVirtualSCSIController().BusNumber == 0 && int(*disk.UnitNumber) < r.Disks
+	return inPlace && (r.Stage == stageImporting || r.looksImported(disk))
+}
+
+// importedFile matches the files of imported disks: the VM's name, "_1" for the config drive, and the number of
+// a snapshot.
+var importedFile = regexp.MustCompile(`/([^/]+)-[0-9a-f]{8}(_1)?(-\d{6})?\.vmdk$`)
+
+// looksImported tells the driver's disk from one that an administrator has put in its place.
+func (r record) looksImported(disk *types.VirtualDisk) bool {
+	match := importedFile.FindStringSubmatch(diskFile(disk))
+	if match == nil || match[1] != r.Instance {
+		return false
+	}
+	if *disk.UnitNumber == 0 {
+		return match[2] == ""
+	}
+	return match[2] != "" && disk.CapacityInKB <= maxConfigDriveKB
+}
+
+// diskFile returns "" for a disk without a file.
+func diskFile(disk types.BaseVirtualDevice) string {
+	backing, ok := disk.GetVirtualDevice().Backing.(types.BaseVirtualDeviceFileBackingInfo)
+	if !ok {
+		return ""
+	}
+	return backing.GetVirtualDeviceFileBackingInfo().FileName
 }
 
 // diskUUID returns "" for a type of disk that neither the driver nor a snapshot makes.
-func diskUUID(disk *types.VirtualDevice) string {
+func diskUUID(disk *types.VirtualDisk) string {
 	switch backing := disk.Backing.(type) {
 	case *types.VirtualDiskFlatVer2BackingInfo:
 		return backing.Uuid
@@ -41,8 +72,8 @@ func (g *guest) madeDisks(ctx context.Context) (uuids []string, err error) {
 		return nil, err
 	}
 	for _, disk := range devices.SelectByType((*types.VirtualDisk)(nil)) {
-		if g.made(devices, disk.GetVirtualDevice()) {
-			uuids = append(uuids, diskUUID(disk.GetVirtualDevice()))
+		if g.made(devices, disk.(*types.VirtualDisk)) {
+			uuids = append(uuids, diskUUID(disk.(*types.VirtualDisk)))
 		}
 	}
 	if slices.Contains(uuids, "") {
@@ -53,7 +84,7 @@ func (g *guest) madeDisks(ctx context.Context) (uuids []string, err error) {
 
 func (r record) addedDisks(devices object.VirtualDeviceList) object.VirtualDeviceList {
 	return devices.SelectByType((*types.VirtualDisk)(nil)).Select(func(disk types.BaseVirtualDevice) bool {
-		return !r.made(devices, disk.GetVirtualDevice())
+		return !r.made(devices, disk.(*types.VirtualDisk))
 	})
 }
 
@@ -67,10 +98,7 @@ func (g *guest) detachAddedDisks(ctx context.Context) error {
 		return err
 	}
 	for _, disk := range g.addedDisks(devices) {
-		file := devices.Name(disk)
-		if backing, ok := disk.GetVirtualDevice().Backing.(types.BaseVirtualDeviceFileBackingInfo); ok {
-			file = backing.GetVirtualDeviceFileBackingInfo().FileName
-		}
+		file := cmp.Or(diskFile(disk), devices.Name(disk))
 		// The log comes first, because a repeated call does not find a detached disk.
 		g.cluster.vcenter.logger.Warn("keeping a disk that was added in vCenter", "instance_id", g.Instance,
 			"file", file)

@@ -27,6 +27,37 @@ func (l *lab) addDisk(id string) {
 	require.NoError(l.t, vm.AddDevice(l.ctx, added))
 }
 
+func (l *lab) forgetUUIDs(d *Driver, spec *driver.InstanceSpec) {
+	require.NoError(l.t, d.change(l.ctx, next(spec), func(g *guest) error {
+		g.DiskUUIDs = nil
+		return g.reconfigure(l.ctx, types.VirtualMachineConfigSpec{})
+	}))
+}
+
+func TestLooksImported(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		file string
+		unit int32
+		mib  int64
+		want bool
+	}{
+		{"i-0123abcd", 0, 1024, true},
+		{"i-0123abcd-000002", 0, 1024, true},
+		{"i-0123abcd_1", 1, 64, true},
+		{"i-0123abcd_1", 1, 1024, false},
+		{"i-0123abcd_1", 0, 1024, false},
+		{"i-0123abcd_2", 1, 1, false},
+		{"other-0123abcd", 0, 1024, false},
+	} {
+		backing := &types.VirtualDiskFlatVer2BackingInfo{}
+		backing.FileName = "[store] folder/" + c.file + ".vmdk"
+		disk := &types.VirtualDisk{CapacityInKB: c.mib << 10,
+			VirtualDevice: types.VirtualDevice{UnitNumber: &c.unit, Backing: backing}}
+		require.Equal(t, c.want, record{Instance: "i"}.looksImported(disk), c)
+	}
+}
+
 func TestAddedDisksAreKept(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range map[string]func(*lab, *Driver, *driver.InstanceSpec){
@@ -48,10 +79,13 @@ func TestAddedDisksAreKept(t *testing.T) {
 			l.addDisk(spec.InstanceID)
 		},
 		"record without UUIDs": func(l *lab, d *Driver, spec *driver.InstanceSpec) {
-			require.NoError(l.t, d.change(l.ctx, next(spec), func(g *guest) error {
-				g.DiskUUIDs = nil
-				return g.reconfigure(l.ctx, types.VirtualMachineConfigSpec{})
-			}))
+			l.forgetUUIDs(d, spec)
+			l.addDisk(spec.InstanceID)
+		},
+		"in the place of the driver's disk, without UUIDs": func(l *lab, d *Driver, spec *driver.InstanceSpec) {
+			l.forgetUUIDs(d, spec)
+			vm, _ := l.vm(spec.InstanceID)
+			require.NoError(l.t, vm.RemoveDevice(l.ctx, false, l.devices(spec.InstanceID, &types.VirtualDisk{})...))
 			l.addDisk(spec.InstanceID)
 		},
 		"in a snapshot of vSphere": func(l *lab, d *Driver, spec *driver.InstanceSpec) {

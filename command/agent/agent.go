@@ -224,7 +224,7 @@ func (a *agent) start(ctx context.Context) error {
 	}
 	if a.server != nil {
 		a.goDuty(ctx, "region-links", a.regions.Run)
-		a.goDuty(ctx, "abandoned-uploads", a.recoverUploads)
+		a.goDuty(ctx, "abandoned-uploads", func(ctx context.Context) { image.RunRecovery(ctx, a.server, a.logger) })
 		a.goDuty(ctx, "object-copies", a.objects.Load().Run)
 		a.goDuty(ctx, "history", func(ctx context.Context) { a.history.Run(ctx, a.server) })
 		a.goDuty(ctx, "image-imports", func(ctx context.Context) { a.images.Imports.Run(ctx, a.server) })

@@ -3,18 +3,13 @@ package agent
 import (
 	"context"
 	"path/filepath"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
-	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 )
-
-// expiryPeriod is how often the leader looks for expired objects and uploads.
-const expiryPeriod = 10 * time.Minute
 
 // keepObjects adds the duty for expiry, and makes a new server wait for its objects before it gets a vote.
 func (a *agent) keepObjects(cfg *cluster.Config) {
@@ -25,9 +20,7 @@ func (a *agent) keepObjects(cfg *cluster.Config) {
 		return structs.ImagesCopying
 	}
 	cfg.Duties = append(cfg.Duties, backgroundDuty("object-expiry", func(ctx context.Context, l cluster.Lead) {
-		duty.Loop{Every: expiryPeriod}.Run(ctx, func(*duty.Round) error {
-			return s3.Expire(ctx, l.Stale(), l, time.Now())
-		})
+		s3.RunExpiry(ctx, l)
 	}))
 }
 

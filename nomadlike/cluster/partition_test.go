@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -307,6 +308,14 @@ func TestDutiesDoNotForward(t *testing.T) {
 	_, err := f.applyPlan(testContext(t), []instances.Placement{{EvaluationID: "e"}})
 	require.True(t, structs.IsKind(err, structs.KindNotLeader), "%v", err)
 	require.EqualValues(t, 5, instances.GetQuotaLimits(c.leader().Stale(), "q").Instances)
+
+	// The core's own duties show such a failure through periodic.
+	start := periodic(time.Second, nil, func(ctx context.Context) error { return setQuota(ctx, asLeader{f.Server}, 6) })
+	dutytest.Fails(t, "leader", func(ctx context.Context) {
+		stop, _ := start(ctx)
+		defer stop()
+		<-ctx.Done()
+	})
 }
 
 // A server answers linearizable reads only in the term in which it passed its barrier. After it has

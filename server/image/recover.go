@@ -3,8 +3,12 @@ package image
 import (
 	"context"
 	"errors"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -53,4 +57,27 @@ func recoverOf(ctx context.Context, core nomadlike.Core, of func(structs.ServerI
 		done = append(done, i.ID)
 	}
 	return done, errors.Join(errs...)
+}
+
+// recoverPeriod is how often a server checks for uploads whose server crashed.
+const recoverPeriod = time.Minute
+
+// RunRecovery resets images with an abandoned upload to queued, so that clients can upload
+// again: uploads through this server before it restarted, and on the leader those through servers
+// that are no longer peers.
+func RunRecovery(ctx context.Context, core nomadlike.Core, logger hclog.Logger) {
+	duty.Loop{Every: recoverPeriod}.Run(ctx, func(*duty.Round) error {
+		ids, err := Recover(ctx, core)
+		if err == nil && core.Cluster().IsLeader {
+			lost, lerr := RecoverLost(ctx, core)
+			ids, err = append(ids, lost...), lerr
+		}
+		for _, id := range ids {
+			logger.Info("upload abandoned, image reset to queued", "image", id)
+		}
+		if structs.IsKind(err, structs.KindUnavailable) { // the server's health shows that
+			return nil
+		}
+		return err
+	})
 }

@@ -1,15 +1,18 @@
 package job
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
 
@@ -107,4 +110,15 @@ func TestOnlyRefusalsEndARegion(t *testing.T) {
 	}
 	_, final := explainCall(errors.New("the connection broke"))
 	require.False(t, final)
+}
+
+func TestFailingRolloutShows(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		_, err := jobs.RolloutPut.Propose(c.ctx, c.core, &jobs.RolloutPutRequest{
+			Rollout: jobs.Rollout{Key: shop, ID: "r", Cancel: true, Targets: []jobs.Target{{Region: "west"}}}})
+		require.NoError(t, err)
+		dutytest.Fails(t, subjectOf(shop)+": "+dutytest.Refusal, func(ctx context.Context) {
+			c.KeepRollouts(ctx, dutytest.Refusing{Core: c.core}, hclog.NewNullLogger())
+		})
+	})
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -550,4 +551,14 @@ func TestReadDuringAHandover(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+func TestFailingRoundShows(t *testing.T) {
+	c := newCluster(t, 1, 1)
+	s := c.servers[0]
+	c.put(s, "key", random(1))
+	s.stop() // leaves a session for the next process to end
+	restarted, err := New(s.cfg, dutytest.Refusing{Core: c.core})
+	require.NoError(t, err)
+	dutytest.Fails(t, "settling of uploads: "+dutytest.Refusal, restarted.Run)
 }

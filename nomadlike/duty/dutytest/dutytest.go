@@ -3,6 +3,7 @@ package dutytest
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -10,7 +11,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges/gaugestest"
 )
 
@@ -24,4 +27,15 @@ func Fails(t *testing.T, text string, run func(context.Context)) {
 		require.Contains(t, runner.Status()[0].LastErr, text)
 		require.Regexp(t, `duty_failing\{duty="test"\} [1-9]`, gaugestest.Lines(runner))
 	}, time.Minute, 5*time.Millisecond)
+}
+
+// Refusal is the text of the errors of Refusing.
+const Refusal = "the log refuses the command"
+
+// Refusing is a core whose proposals fail.
+type Refusing struct{ nomadlike.Core }
+
+// Propose implements fsm.Proposer.
+func (Refusing) Propose(context.Context, fsm.Type, []byte) (uint64, any, error) {
+	return 0, nil, errors.New(Refusal)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -49,6 +50,14 @@ func (u Upload) Expires() time.Time {
 		}
 	}
 	return at
+}
+
+// expiryPeriod is how often the leader looks for expired objects and uploads.
+const expiryPeriod = 10 * time.Minute
+
+// RunExpiry is the leader's duty that calls Expire, until ctx ends.
+func RunExpiry(ctx context.Context, l duty.Lead) {
+	duty.Loop{Every: expiryPeriod}.Run(ctx, func(*duty.Round) error { return Expire(ctx, l.Stale(), l, time.Now()) })
 }
 
 // Expire deletes the objects and aborts the uploads of r that have expired. It spares an object that has

@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -429,7 +430,7 @@ func TestKeeper(t *testing.T) {
 	require.NoError(t, err)
 
 	w.change = func(_ *http.Request, rec *httptest.ResponseRecorder) { rec.Code = 503 }
-	round()
+	dutytest.Fails(t, "cannot delete image ", func(ctx context.Context) { k.Run(ctx, w.core) })
 	require.NotNil(t, w.known(done), "the deletion failed and must be retried")
 	w.change = nil
 	round()

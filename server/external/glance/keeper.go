@@ -1,10 +1,14 @@
 package glance
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -38,18 +42,28 @@ func (c *Client) NewKeeper() *Keeper {
 	return &Keeper{client: c, unused: map[structs.ImageID]disuse{}, jobs: map[structs.VolumeID][]volumes.Job{}}
 }
 
+// roundPeriod is how often the leader checks for images to delete.
+const roundPeriod = 5 * time.Second
+
+// Run calls Round until ctx ends.
+func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
+	duty.Loop{Every: roundPeriod}.Run(ctx, func(*duty.Round) error { return k.Round(ctx, l.Stale(), l) })
+}
+
 // Round deletes images in Glance that are deleted in the state: failed snapshots, backups beyond
 // their rotation, disks of unshelved instances. It then removes their records, and those of images
 // that have been unused for the retention time. Failed deletions are retried in the next round.
 func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) error {
 	var req images.ImageForgetRequest
+	var failed error // the first one: in an outage all have the same cause
 	needed := k.neededImages(rd)
 	for i := range images.Images(rd) {
 		switch {
 		case !i.External:
 			continue
 		case i.Status == images.ImageDeleted:
-			if !k.delete(ctx, i.ID) {
+			if err := k.delete(ctx, i.ID); err != nil {
+				failed = cmp.Or(failed, fmt.Errorf("cannot delete image %s: %w", i.ID, err))
 				continue
 			}
 		default:
@@ -61,29 +75,26 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 		req.Images = append(req.Images, images.ImageVersion{ID: i.ID, IfIndex: i.ModifyIndex})
 	}
 	if len(req.Images) == 0 {
-		return nil
+		return failed
 	}
 	_, err := images.ImageForget.Propose(ctx, p, &req)
-	return err
+	return errors.Join(failed, err)
 }
 
-// delete deletes the image in Glance. It returns true if no retry is needed.
-func (k *Keeper) delete(ctx context.Context, id structs.ImageID) bool {
+// delete deletes the image in Glance. It returns nil if no retry is needed.
+func (k *Keeper) delete(ctx context.Context, id structs.ImageID) error {
 	g, err := k.client.ownSession(ctx)
 	if err == nil {
 		err = k.client.call(ctx, g, http.MethodDelete, path(id), nil, nil, nil)
 	}
 	switch structs.KindOf(err) {
 	case structs.KindNotFound:
-		return true
+		return nil
 	case structs.KindForbidden:
 		k.client.log.Warn("the Image service refuses to delete an image (is it protected?)", "image", id)
-		return true
+		return nil
 	}
-	if err != nil {
-		k.client.log.Warn("cannot delete an image in the Image service, retrying", "image", id, "error", err)
-	}
-	return err == nil
+	return err
 }
 
 // expired reports whether the image has been unused for the retention time, and records since when

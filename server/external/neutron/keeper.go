@@ -41,6 +41,15 @@ type Keeper struct {
 // NewKeeper returns a Keeper.
 func (c *Client) NewKeeper() *Keeper { return &Keeper{client: c, healed: c.now()} }
 
+// roundPeriod is how often the leader checks for ports to delete.
+const roundPeriod = 2 * time.Second
+
+// Run calls Round until ctx ends, and less often while that fails.
+func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
+	loop := duty.Loop{Every: roundPeriod, Retry: 2 * roundPeriod, MaxRetry: time.Minute}
+	loop.Run(ctx, func(*duty.Round) error { return k.Round(ctx, l) })
+}
+
 // Round deletes ports that are no longer needed, and reads the ports of some instances again if it
 // is time for that. An error is no reason to stop: the next round tries again.
 func (k *Keeper) Round(ctx context.Context, p duty.Lead) error {

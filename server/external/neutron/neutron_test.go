@@ -1,11 +1,13 @@
 package neutron_test
 
 import (
+	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -154,6 +156,7 @@ func TestCrashedServer(t *testing.T) {
 		IDs: []string{"i2"}, Now: 1, ServerID: "crashed"})
 	require.NoError(t, err)
 	k := h.client.NewKeeper()
+	dutytest.Fails(t, dutytest.Refusal, func(ctx context.Context) { k.Run(ctx, dutytest.Refusing{Core: h.core}) })
 	require.NoError(t, k.Round(t.Context(), h.core)) // finds that it is too old
 	require.NoError(t, k.Round(t.Context(), h.core))
 	require.Nil(t, h.server.Get("ports", lost))

@@ -8,6 +8,7 @@ import (
 	"crypto/sha512"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -19,13 +20,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image"
+	"github.com/kilonova-cloud/kilonova/server/image/importer"
 )
 
 func qcow2Header() []byte {
@@ -391,4 +397,18 @@ func TestRecover(t *testing.T) {
 	require.ElementsMatch(t, []structs.ImageID{"gone", "whose"}, done)
 	require.Equal(t, images.ImageSaving, status("theirs"))
 	require.Equal(t, images.ImageActive, status("active"))
+}
+
+func TestFailingDutiesShow(t *testing.T) {
+	t.Parallel()
+	core := coretest.New()
+	core.Info.IsLeader = true
+	core.Write(func(tx *state.Txn) {
+		images.PutImageTask(tx, &images.ImageTask{ID: "expired", Status: images.ImageTaskSuccess})
+	})
+	dutytest.Fails(t, "remove expired records: "+dutytest.Refusal, func(ctx context.Context) {
+		importer.New(importer.Options{}).Run(ctx, dutytest.Refusing{Core: core})
+	})
+	core.FailReads(errors.New("unreadable"))
+	dutytest.Fails(t, "unreadable", func(ctx context.Context) { image.RunRecovery(ctx, core, hclog.NewNullLogger()) })
 }

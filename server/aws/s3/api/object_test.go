@@ -24,6 +24,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -298,6 +299,9 @@ func TestExpiry(t *testing.T) {
 	c.ok(c.owner, "PUT /box/other", "xx", "X-Amz-Tagging", "a=c")
 	c.upload("/box/tmp/u")
 	c.ok(c.owner, "PUT "+c.upload("/box/u")+"&partNumber=1", "x")
+	dutytest.Fails(t, dutytest.Refusal, func(ctx context.Context) {
+		s3.RunExpiry(ctx, dutytest.Refusing{Core: c.Core})
+	})
 	left := func(after time.Duration, meanwhile func()) []string {
 		r := c.Core.Stale()
 		meanwhile()

@@ -84,6 +84,11 @@ func (c *Client) RemoveRegion(ctx context.Context, name string) error {
 	return c.remove(ctx, "/v1/regions/"+url.PathEscape(name), false)
 }
 
+// ForceRemoveRegion is RemoveRegion for a region that is off for good. It works while other regions are down, too.
+func (c *Client) ForceRemoveRegion(ctx context.Context, name string) error {
+	return c.remove(ctx, "/v1/regions/"+url.PathEscape(name), true)
+}
+
 // PromoteRegion makes the region the authoritative one.
 func (c *Client) PromoteRegion(ctx context.Context) (p Promotion, err error) {
 	err = c.put(ctx, "/v1/federation/promote", struct{}{}, &p)

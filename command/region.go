@@ -27,16 +27,7 @@ func init() {
 	register(regionList)
 	register(regionPromote)
 	register(regionFollow)
-	register(func() *definition {
-		return &definition{name: "region remove", usage: "[options] NAME", synopsis: "Take a region out", agent: true,
-			min: 1, max: 1,
-			prose: "Removes a region from the federation. Its instances keep running. The keys that it knows are " +
-				"replaced, so all users must log in again. For administrators.",
-			run: func(ctx context.Context, s *session, args []string) error {
-				return s.changeRegion(ctx, args[0], "Removed: region %s. All users must log in again.",
-					func(c *api.Client) error { return c.RemoveRegion(ctx, args[0]) })
-			}}
-	})
+	register(regionRemove)
 	register(func() *definition {
 		return &definition{name: "region set-url", usage: "[options] NAME URL", synopsis: "Change a region's address",
 			agent: true, min: 2, max: 2,
@@ -276,4 +267,25 @@ func (c *connection) ownRegion(ctx context.Context) (api.Region, error) {
 		return all[i], nil
 	}
 	return api.Region{}, cmp.Or(err, errors.New("the server is in none of its regions (want -region)"))
+}
+
+func regionRemove() *definition {
+	var force bool
+	return &definition{name: "region remove", usage: "[options] NAME", synopsis: "Take a region out", agent: true,
+		min: 1, max: 1,
+		prose: "Removes a region from the federation. Its instances keep running. The keys that it knows are " +
+			"replaced, so all users must log in again. For administrators.",
+		flags: func(set *flag.FlagSet) {
+			set.BoolVar(&force, "force", false, "Remove it even if it is down together with another region. "+
+				"Only if its servers are off for good")
+		},
+		run: func(ctx context.Context, s *session, args []string) error {
+			return s.changeRegion(ctx, args[0], "Removed: region %s. All users must log in again.",
+				func(c *api.Client) error {
+					if force {
+						return c.ForceRemoveRegion(ctx, args[0])
+					}
+					return c.RemoveRegion(ctx, args[0])
+				})
+		}}
 }

@@ -2,6 +2,7 @@ package federation
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -301,6 +303,28 @@ func TestRegionThatReachesOnlyARemovedOne(t *testing.T) {
 			require.Nil(t, regions.Get(north.Stale(), "west"))
 		})
 	}
+}
+
+func TestRemovalThatNobodyWouldLearnOf(t *testing.T) {
+	t.Parallel()
+	east := newAuthority(t, 1)
+	for _, name := range []string{"west", "north"} {
+		s := newSite(t, name, false)
+		require.NoError(t, s.join(east.token(name)))
+		s.downFor.Store("east", true)
+	}
+	require.ErrorContains(t, east.Remove(t.Context(), "west"), "the regions north, west do not answer")
+	require.NotNil(t, regions.Get(east.Stale(), "west"))
+	require.NoError(t, east.ForceRemove(t.Context(), "west"))
+	require.NoError(t, east.Remove(t.Context(), "north"), "no other region is down")
+}
+
+func TestFailingCopyShows(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, west.join(east.token("west")))
+	east.stop()
+	dutytest.Fails(t, copySubject+": ", func(ctx context.Context) { west.Lead(ctx, west.Core) })
 }
 
 // newMixedFormats returns an authority, and a region whose log format has no holds.

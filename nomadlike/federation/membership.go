@@ -213,13 +213,6 @@ func (f *Federation) rpcJoin(ctx context.Context, req *joinRequest) (*regions.Jo
 	return resp, nil
 }
 
-// Remove takes a region out of the federation. It ends all tokens of the built-in Identity service.
-func (f *Federation) Remove(ctx context.Context, name string) error {
-	_, err := regions.Remove.Propose(ctx, f.core, &regions.RemoveRequest{Name: name, GossipKey: newKey(),
-		TokenKey: nomadlike.NewTokenKey(now())})
-	return err
-}
-
 // Promote makes this region the authoritative one. It reports whether the former one has handed over, so that no
 // change is lost.
 func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -16,6 +18,30 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
+
+// Remove is ForceRemove if the region answers, or else all others do. Otherwise it is KindConflict: regions that
+// are cut off together would go on trusting each other, and follow a promotion of the removed one.
+func (f *Federation) Remove(ctx context.Context, name string) error {
+	var silent []string
+	for _, s := range f.Survey(ctx) {
+		if s.Err != nil {
+			silent = append(silent, s.Name)
+		}
+	}
+	if len(silent) > 1 && slices.Contains(silent, name) && regions.Followed(f.core.Stale()) == "" {
+		return structs.Errorf(structs.KindConflict, "the regions %s do not answer, and none of them would learn of "+
+			"the removal (want `kilonova region remove -force %s` if its servers are off for good)",
+			strings.Join(silent, ", "), name)
+	}
+	return f.ForceRemove(ctx, name)
+}
+
+// ForceRemove takes a region out of the federation. It ends all tokens of the built-in Identity service.
+func (f *Federation) ForceRemove(ctx context.Context, name string) error {
+	_, err := regions.Remove.Propose(ctx, f.core, &regions.RemoveRequest{Name: name, GossipKey: newKey(),
+		TokenKey: nomadlike.NewTokenKey(now())})
+	return err
+}
 
 // A region that has missed a removal cannot tell the removed region's promotion from a failover, so the removed
 // region must record the difference. The others refuse its connections, except those for a join: it asks over these.

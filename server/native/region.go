@@ -29,9 +29,8 @@ func RegionServices(f *federation.Federation, secret string) []*httpapi.Service 
 		{Method: http.MethodGet, Rule: httpapi.Authenticated("kilonova:regions:list"), Handler: h.list},
 		{Method: put, Path: "/{name}", Rule: admin("kilonova:regions:update"), Handler: h.update,
 			Body: object(`"url"`, url)},
-		{Method: http.MethodDelete, Path: "/{name}", Rule: admin("kilonova:regions:remove"), Query: noQuery,
-			Status:  http.StatusNoContent,
-			Handler: func(r *httpapi.Request) (any, error) { return nil, f.Remove(r.Context(), r.Vars["name"]) }}})
+		{Method: http.MethodDelete, Path: "/{name}", Rule: admin("kilonova:regions:remove"), Query: forceQuery,
+			Status: http.StatusNoContent, Handler: h.remove}})
 	whole := newService("/v1/federation", []httpapi.Route{
 		{Method: http.MethodGet, Path: "/members", Rule: admin("kilonova:federation:members"),
 			Handler: func(*httpapi.Request) (any, error) { return viewMembers(f.Members()), nil }},
@@ -127,6 +126,13 @@ func (h regionRoutes) join(r *httpapi.Request) (any, error) {
 func (h regionRoutes) promote(r *httpapi.Request) (any, error) {
 	handedOver, err := h.Promote(r.Context())
 	return api.Promotion{Region: h.Own(), HandedOver: handedOver}, err
+}
+
+func (h regionRoutes) remove(r *httpapi.Request) (any, error) {
+	if flag(r, "force") {
+		return nil, h.ForceRemove(r.Context(), r.Vars["name"])
+	}
+	return nil, h.Remove(r.Context(), r.Vars["name"])
 }
 
 func (h regionRoutes) update(r *httpapi.Request) (any, error) {

@@ -129,7 +129,8 @@ func (c *cloud) handler(changes ...func(*compute.Options)) http.Handler {
 	services = append(services, networkapi.Services(net)...)
 	services = append(services,
 		identityapi.Services(c.core, auth, identity.Options{TokenTTL: time.Hour, Endpoints: []identity.Endpoint{
-			identity.Compute, identity.Identity, identity.Image, identity.Network, identity.VolumeV3}})...)
+			identity.Compute, identity.Identity, identity.Image, identity.Network, identity.VolumeV3},
+			Passwords: identity.NewPasswords(bcrypt.MinCost, 0, 0)})...)
 	services = append(services, volumeapi.Services(storage)...)
 	c.jobs = job.New(c.core, job.Options{Compute: computing, Network: net, Tokens: auth})
 	c.hosts = maintenance.New(c.core, computing, maintenance.Settings{Mode: "off", Threshold: 20, MaxMoves: 5})

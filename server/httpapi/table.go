@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/gorilla/mux"
 
@@ -190,11 +191,26 @@ func addEndpoints(router *mux.Router, base string, list []*endpoint) error {
 			}
 			to = groups[first]
 		}
-		if err := to.Path(base + p).Handler(e).GetError(); err != nil {
+		pattern := pathPattern(base + p)
+		if err := pattern.GetError(); err != nil {
 			return fmt.Errorf("httpapi: path %s: %w", e.template, err)
 		}
+		to.MatcherFunc(pattern.Match).Handler(e)
 	}
 	return nil
+}
+
+// pathPatterns has a *mux.Route for each path. Compiling them is most of the cost of a handler, and the tests of a
+// package build hundreds of handlers.
+var pathPatterns sync.Map
+
+func pathPattern(path string) *mux.Route {
+	pattern, ok := pathPatterns.Load(path)
+	if !ok {
+		pattern = mux.NewRouter().UseEncodedPath().Path(path)
+		pathPatterns.Store(path, pattern)
+	}
+	return pattern.(*mux.Route)
 }
 
 // specificity orders paths: by which segments are patterns, leftmost first, literal ones before.

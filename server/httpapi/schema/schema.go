@@ -37,15 +37,15 @@ type Microversion int
 // also apply to digits in a string.
 type Schema struct {
 	parsed func() *document // parses at the first call
-
-	mu       sync.Mutex
-	compiled [2][]*variant // by use, then by range; made when first needed
 }
 
 // document is the decoded text of a schema.
 type document struct {
 	root any
 	cuts []Microversion // sorted: the first version of every range but the first
+
+	mu       sync.Mutex
+	compiled [2][]*variant // by use, then by range; made when first needed
 }
 
 // use is what a schema is applied to: a body, or a query, whose values are lists of strings.
@@ -72,6 +72,9 @@ func Must(doc any) *Schema {
 	return &Schema{parsed: sync.OnceValue(func() *document { return parse(doc) })}
 }
 
+// documents has a *document for each text, so that equal schemas are compiled once.
+var documents sync.Map
+
 func parse(doc any) *document {
 	var text []byte
 	switch d := doc.(type) {
@@ -92,7 +95,8 @@ func parse(doc any) *document {
 	}
 	cuts := map[Microversion]bool{}
 	findCuts(v, cuts)
-	return &document{root: v, cuts: slices.Sorted(maps.Keys(cuts))}
+	shared, _ := documents.LoadOrStore(string(text), &document{root: v, cuts: slices.Sorted(maps.Keys(cuts))})
+	return shared.(*document)
 }
 
 // rangeOf returns the index of the range that a version is in.
@@ -104,12 +108,12 @@ func (d *document) rangeOf(v Microversion) int {
 func (s *Schema) at(v Microversion, u use) (*variant, error) {
 	doc := s.parsed()
 	i := doc.rangeOf(v)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.compiled[u] == nil {
-		s.compiled[u] = make([]*variant, len(doc.cuts)+1)
+	doc.mu.Lock()
+	defer doc.mu.Unlock()
+	if doc.compiled[u] == nil {
+		doc.compiled[u] = make([]*variant, len(doc.cuts)+1)
 	}
-	if c := s.compiled[u][i]; c != nil {
+	if c := doc.compiled[u][i]; c != nil {
 		return c, nil
 	}
 	first := Microversion(0)
@@ -120,7 +124,7 @@ func (s *Schema) at(v Microversion, u use) (*variant, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.compiled[u][i] = c
+	doc.compiled[u][i] = c
 	return c, nil
 }
 

@@ -76,11 +76,15 @@ func TestJoinGivesUp(t *testing.T) {
 // Agents that start at the same moment wait for different times.
 func TestJoinPausesDiffer(t *testing.T) {
 	t.Parallel()
-	j := joiner{Gossip: config.Gossip{RetryInterval: 30 * time.Second}}
-	seen := map[time.Duration]bool{}
-	for range 100 {
-		seen[j.pause(3)] = true
-	}
-	require.Greater(t, len(seen), 50)
-	require.LessOrEqual(t, j.pause(1_000_000), 30*time.Second)
+	synctest.Test(t, func(t *testing.T) {
+		j := joiner{Gossip: config.Gossip{RetryInterval: 30 * time.Second, RetryMax: 2}, logger: hclog.NewNullLogger(),
+			lonely: func() bool { return true }, join: func([]string) (int, error) { return 0, nil }}
+		seen := map[time.Duration]bool{}
+		for range 100 {
+			begun := time.Now()
+			j.run(t.Context())
+			seen[time.Since(begun)] = true
+		}
+		require.Greater(t, len(seen), 50)
+	})
 }

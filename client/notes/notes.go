@@ -104,8 +104,8 @@ func (f *Folder) write(name string, data []byte) error {
 	return nil
 }
 
-// Add is Write, but a loss of power can take the first note of a name. That note is only appended to the journal,
-// because a new file would be the largest single cost of a create.
+// Add stores a note that may be lost with the power. A new name is appended to the journal without a sync, because a
+// new file would be the largest single cost of a create. A known name is stored as by Write.
 func (f *Folder) Add(name string, data []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -192,7 +192,8 @@ func (f *Folder) remove(names []string) {
 	}
 }
 
-// Prune removes the notes that all its calls for longer than their grace have found unused.
+// Prune removes the notes that have been unused for longer than their grace. That time counts from the first call
+// that finds a note unused.
 func (f *Folder) Prune(used map[string]bool, grace func(name string) time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

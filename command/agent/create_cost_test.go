@@ -16,8 +16,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// The count is that of server and client, from the request until the instance is active. A feature that the request
-// does not use must not raise it. Not parallel, because it is of the whole process.
+// The test counts the allocations of server and client until an instance is active. A feature that the request
+// does not use must add none. It is not parallel, because the count covers the whole process.
 func TestCreateAllocatesLittle(t *testing.T) {
 	const most = 2600 // a tenth above the present count
 	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {

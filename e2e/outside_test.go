@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,6 +47,7 @@ func TestGoInstall(t *testing.T) {
 	a.waitReady()
 	_, banner, _ := strings.Cut(a.out.String(), "is ready")
 	steps := regexp.MustCompile(`(?m)^  \S.*$`).FindAllString(banner, -1)
+	steps = slices.DeleteFunc(steps, func(line string) bool { return strings.HasPrefix(line, "  http") })
 	require.Contains(t, bash(t, dir, strings.Join(steps[:len(steps)-1], "\n")), "ACTIVE")
 	require.Equal(t, "  "+program+" agent "+strings.Join(a.args, " "), steps[len(steps)-1])
 }

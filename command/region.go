@@ -172,8 +172,8 @@ func regionPromote() *definition {
 	return &definition{name: "region promote", usage: "[options]", synopsis: "Make a region the authoritative one",
 		agent: true, output: true,
 		prose: "Makes the region of -region or -address the authoritative one. If the present one answers, it hands " +
-			"over and nothing is lost. If not, its changes of identities that this region has missed are lost. It " +
-			"is held when it returns, if it would lose a project. For administrators.",
+			"over and nothing is lost. If not, or if this region is held, the changes of identities that this region " +
+			"has missed are lost. A region that would lose a project or a removal is held. For administrators.",
 		run: func(ctx context.Context, s *session, _ []string) error {
 			client, err := s.native(ctx)
 			if err != nil {
@@ -185,7 +185,8 @@ func regionPromote() *definition {
 			}
 			return s.print(p, func(io.Writer) {
 				s.notef("Region %s is authoritative.%s", p.Region, pick(p.HandedOver, "", " The former one did not "+
-					"hand over. If it is lost for good, run `kilonova region remove` for it."))
+					"hand over, so the changes of identities that this one has missed are lost. If that region is "+
+					"gone for good, run `kilonova region remove` for it."))
 			})
 		}}
 }

@@ -178,8 +178,12 @@ func (r *cloudRegion) addServer(server string, args ...string) {
 // join runs the two commands of the manual.
 func (r *cloudRegion) join(authority *cloudRegion) {
 	r.t.Helper()
+	require.NoError(r.t, r.tryJoin(authority))
+}
+
+func (r *cloudRegion) tryJoin(authority *cloudRegion) error {
 	token := authority.run("region", "token", "create", "-url", authority.url(), r.name)
-	r.run("region", "join", "-data-dir", r.servers[0].dir, "-url", r.url(), token)
+	return second(r.try("region", "join", "-data-dir", r.servers[0].dir, "-url", r.url(), token))
 }
 
 // url returns that of the first server that runs. The catalog has that of the first one.

@@ -3,7 +3,9 @@ package agent
 import (
 	"context"
 	"net"
+	"slices"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -29,7 +31,7 @@ func (a *agent) newFederation() {
 	cfg := federation.Config{Name: c.Name, Region: c.Region, Version: version.Get().Version, RPCAddr: a.rpcAddr,
 		GossipBind: c.WAN.Bind, GossipAdvertise: serfAdvertise(c.WAN), Paths: map[string]string{},
 		Keystone: c.Server.Identity.Keystone.AuthURL != "", MaxAge: c.Server.MaxIdentityAge, TLS: a.tls,
-		Logger: a.logger, ProjectDeleted: a.logResources}
+		Logger: a.logger, ProjectDeleted: a.logResources, HasResources: hasResources}
 	if c.Advertise.WAN != "" {
 		_, port, _ := net.SplitHostPort(a.rpcAddr)
 		cfg.RPCAddr = net.JoinHostPort(c.Advertise.WAN, port)
@@ -53,4 +55,10 @@ func (a *agent) logResources(before state.Reader, project structs.ProjectID) {
 		a.logger.Named("regions").Warn("resources of a deleted project", "project", project, "kind", g.Kind,
 			"fate", g.Fate, "count", g.Count, "ids", ids)
 	}
+}
+
+func hasResources(st state.Reader, project structs.ProjectID) bool {
+	return slices.ContainsFunc(inventory.OfProject(st, project), func(g api.ResourceGroup) bool {
+		return g.Kind != "security-group" || g.Count > 1 // every project gets a default group
+	})
 }

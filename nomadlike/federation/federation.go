@@ -37,6 +37,8 @@ type Config struct {
 	Logger hclog.Logger
 	// ProjectDeleted, if set, is called on the leader after it has copied the deletion of a project.
 	ProjectDeleted func(before state.Reader, id structs.ProjectID)
+	// HasResources, if set, reports whether a project owns anything in this region.
+	HasResources func(state.Reader, structs.ProjectID) bool
 }
 
 // Federation is a server's part in the federation. Safe for concurrent use.

@@ -82,7 +82,9 @@ func newSite(t testing.TB, name string, keystone bool, peers ...string) *site {
 		s.Info.Peers = append(s.Info.Peers, nomadlike.Peer{Addr: addr})
 	}
 	s.Federation = New(Config{Name: "one", Region: name, RPCAddr: server.Addr().String(), GossipBind: "127.0.0.1:0",
-		Keystone: keystone, Logger: hclog.NewNullLogger()}, siteCore{s.Core, &s.losesJoin, &s.downFor})
+		Keystone: keystone, Logger: hclog.NewNullLogger(),
+		HasResources: func(_ state.Reader, id structs.ProjectID) bool { return id == "used" }},
+		siteCore{s.Core, &s.losesJoin, &s.downFor})
 	s.Register(server, rpc.NewPool(nil))
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -277,6 +279,11 @@ func TestReturnOfAPromotedRegion(t *testing.T) {
 	require.NoError(t, east.addProject("kept"))
 	require.NoError(t, west.addProject("lost"))
 	claim, token := regions.GetFederation(west.Stale()).Version, east.token("west")
+
+	require.NoError(t, west.addProject("used"))
+	require.ErrorContains(t, west.join(token), "west would lose the projects used, which have resources")
+	require.Nil(t, regions.Get(east.Stale(), "west"))
+	west.deleteProject("used")
 
 	west.losesJoin.Store(true)
 	require.ErrorContains(t, west.join(token), "no leader")

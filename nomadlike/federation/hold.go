@@ -33,19 +33,18 @@ func (f *Federation) checkChange(ctx context.Context, p fsm.Proposer, st state.R
 	if err != nil {
 		return nil, nil, err
 	}
-	lost := deletedBy(st, rows)
-	c.LosesProject = len(lost) > 0
+	harms := harmsOf(st, rows)
+	c.Harms = len(harms) > 0
 	c.Differs = slices.ContainsFunc(rows, func(row state.Row) bool {
 		return row.Table != "federation" && row.Table != regions.Revocations
 	})
 	if regions.MustHold(st, c) {
-		return nil, nil, f.refuse(ctx, p, st, newHold(st, c.Source, holdReason(c, lost)))
+		return nil, nil, f.refuse(ctx, p, st, newHold(st, c, harms))
 	}
 	superseded := regions.Followed(st) == "" && c.Source.Version.Compare(c.Own.Version) > 0
 	if superseded && settings.Reached(st, fsm.FormatOwners) {
 		// The comparison misses a project that is created meanwhile. A hold stops such changes before the next one.
-		reason := fmt.Sprintf("region %s was promoted", c.Source.Version.Authority)
-		_, err := regions.HoldPut.Propose(ctx, p, newHold(st, c.Source, reason))
+		_, err := regions.HoldPut.Propose(ctx, p, newHold(st, c, nil))
 		return nil, nil, cmp.Or(err, errRestart)
 	}
 	return rows, c.Source, nil
@@ -70,10 +69,30 @@ func (f *Federation) checkHandOver(ctx context.Context, st state.Reader, server 
 	return err
 }
 
-func newHold(st state.Reader, source *regions.Federation, reason string) *regions.Hold {
-	old := cmp.Or(regions.GetHold(st), &regions.Hold{})
-	return &regions.Hold{Meta: old.Meta, RestoreID: source.LastRestore(), Epoch: max(old.Epoch, source.Version.Epoch),
-		Authority: source.Version.Authority, Removed: old.Removed, Reason: reason}
+func newHold(st state.Reader, c regions.Comparison, harms []string) *regions.Hold {
+	old, source := cmp.Or(regions.GetHold(st), &regions.Hold{}), c.Source.Version
+	event := fmt.Sprintf("the state of region %s went back", source.Authority)
+	switch {
+	case c.RemovedSource() != "":
+		event = fmt.Sprintf("region %s was promoted after its removal", c.RemovedSource())
+	case source.Authority != c.Own.Version.Authority:
+		event = fmt.Sprintf("region %s was promoted", source.Authority)
+	}
+	return &regions.Hold{Meta: old.Meta, RestoreID: c.Source.LastRestore(), Epoch: max(old.Epoch, source.Epoch),
+		Authority: source.Authority, Removed: old.Removed, RemovedSource: c.RemovedSource(),
+		Reason: strings.Join(append([]string{event}, harms...), ", and ")}
+}
+
+// holdError returns the reason of a hold as KindConflict, with the ways to end it.
+func holdError(hold *regions.Hold) error {
+	ways := "`kilonova region promote` or `kilonova region follow` in this region"
+	switch {
+	case hold.Removed:
+		ways = "`kilonova region promote` to make it independent, or `kilonova region join` with a new token"
+	case hold.RemovedSource != "":
+		ways = "a link to the authoritative region, or `kilonova region promote` if that is lost"
+	}
+	return structs.Errorf(structs.KindConflict, "%s (want %s)", hold.Reason, ways)
 }
 
 // refuse stores a hold, and returns its reason as KindConflict.
@@ -81,8 +100,7 @@ func (f *Federation) refuse(ctx context.Context, p fsm.Proposer, st state.Reader
 	if !settings.Reached(st, fsm.FormatOwners) {
 		return needsUpgrade(hold.Reason)
 	}
-	refusal := structs.Errorf(structs.KindConflict, "%s (want `kilonova region promote` or `kilonova region follow` "+
-		"in this region)", hold.Reason)
+	refusal := holdError(hold)
 	old := regions.GetHold(st)
 	if old != nil && *hold == *old {
 		return refusal
@@ -115,23 +133,29 @@ func federationAfter(before *regions.Federation, rows []state.Row) *regions.Fede
 	return after
 }
 
-func holdReason(c regions.Comparison, lost []*identities.Project) string {
-	reason := fmt.Sprintf("the state of region %s went back", c.Source.Version.Authority)
-	if c.SourceWasRemoved() {
-		reason = fmt.Sprintf("region %s was promoted after its removal", c.Source.Version.Authority)
+// harmsOf describes the projects of st that rows delete, and the removed regions that they bring back.
+func harmsOf(st state.Reader, rows []state.Row) (harms []string) {
+	var lost []string
+	for _, p := range deletedBy(st, rows) {
+		lost = append(lost, p.Name)
 	}
-	var names []string
-	for _, p := range lost {
-		names = append(names, p.Name)
+	if len(lost) > 0 {
+		harms = append(harms, "lacks the projects "+listProjects(lost))
 	}
-	if names == nil {
-		return reason
+	for _, name := range regions.GetFederation(st).Removed {
+		if slices.ContainsFunc(rows, func(row state.Row) bool { return row.Table == "federated_regions" && row.ID[0] == name }) {
+			harms = append(harms, "has the removed region "+name)
+		}
 	}
+	return harms
+}
+
+func listProjects(names []string) string {
 	slices.Sort(names)
 	if len(names) > namedProjects {
 		names = append(names[:namedProjects], fmt.Sprintf("and %d more", len(names)-namedProjects))
 	}
-	return reason + ", and lacks the projects " + strings.Join(names, ", ")
+	return strings.Join(names, ", ")
 }
 
 // deletedBy returns the projects of st that rows delete.
@@ -155,10 +179,16 @@ func (f *Federation) Follow(ctx context.Context) error {
 		return structs.Errorf(structs.KindConflict, "region %s is not held (want a region that `kilonova region list` "+
 			"shows as held)", f.cfg.Region)
 	}
+	hold := *regions.GetHold(st)
+	if hold.RemovedSource != "" {
+		return holdError(&hold)
+	}
 	if _, err := f.Reach(ctx, f.source()); err != nil {
+		if hold.Removed {
+			return holdError(&hold)
+		}
 		return err
 	}
-	hold := *regions.GetHold(st)
 	hold.Accepted = true
 	if _, err := regions.HoldPut.Propose(ctx, f.core, &hold); err != nil {
 		return err

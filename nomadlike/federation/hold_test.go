@@ -173,7 +173,7 @@ func TestPromotionOfALaggingRegionNeedsConsent(t *testing.T) {
 		_, err := north.Promote(t.Context())
 		require.NoError(t, err)
 		west.await("the hold", held)
-		require.Contains(t, regions.GetHold(west.Stale()).Reason, "north went back, and lacks the projects newer")
+		require.Contains(t, regions.GetHold(west.Stale()).Reason, "north was promoted, and lacks the projects newer")
 		require.False(t, mustHold(west.Stale(), regions.GetFederation(north.Stale())))
 		if follow {
 			require.NoError(t, west.Follow(t.Context()))
@@ -270,7 +270,7 @@ func TestFormerAuthorityTakesALaterDeletion(t *testing.T) {
 	complete := regions.GetFederation(east.Stale())
 	later := *complete
 	later.Version = regions.Version{Epoch: 2, Authority: "west", Serial: 100}
-	c := regions.Comparison{Own: complete, Source: &later, LosesProject: true}
+	c := regions.Comparison{Own: complete, Source: &later, Harms: true}
 	require.True(t, regions.MustHold(east.Stale(), c), "a promotion that an older log format has not recorded")
 	later.Restores = append(slices.Clip(later.Restores), regions.Restore{To: complete.Version, Cause: "promotion"})
 	require.False(t, regions.MustHold(east.Stale(), c))
@@ -305,20 +305,6 @@ func TestRegionThatReachesOnlyARemovedOne(t *testing.T) {
 	}
 }
 
-func TestRemovalThatNobodyWouldLearnOf(t *testing.T) {
-	t.Parallel()
-	east := newAuthority(t, 1)
-	for _, name := range []string{"west", "north"} {
-		s := newSite(t, name, false)
-		require.NoError(t, s.join(east.token(name)))
-		s.downFor.Store("east", true)
-	}
-	require.ErrorContains(t, east.Remove(t.Context(), "west"), "the regions north, west do not answer")
-	require.NotNil(t, regions.Get(east.Stale(), "west"))
-	require.NoError(t, east.ForceRemove(t.Context(), "west"))
-	require.NoError(t, east.Remove(t.Context(), "north"), "no other region is down")
-}
-
 func TestFailingCopyShows(t *testing.T) {
 	t.Parallel()
 	east, west := newAuthority(t, 1), newSite(t, "west", false)
@@ -343,7 +329,7 @@ func TestOlderFormatTakesNoStateThatWentBack(t *testing.T) {
 		require.NoError(t, east.addProject("newer"))
 		west.await("the project", hasProject("newer"))
 		started := regions.Comparison{Own: regions.GetFederation(west.Stale()),
-			Source: regions.GetFederation(east.Stale()), LosesProject: true}
+			Source: regions.GetFederation(east.Stale()), Harms: true}
 		require.True(t, regions.MustHold(west.Stale(), started), "a new leader cannot rule out old disks")
 		east.downFor.Store("west", true)
 		restore()

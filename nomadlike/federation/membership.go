@@ -128,6 +128,8 @@ type joinRequest struct {
 	Applicant regions.Applicant `codec:"applicant"`
 	// AsksRemoval makes it a question for answerRemoval, which needs no secret.
 	AsksRemoval bool `codec:"asks_removal,omitempty"`
+	// InUse has the names of the applicant's projects that have resources there.
+	InUse map[structs.ProjectID]string `codec:"in_use,omitempty"`
 }
 
 // copyTimeout is how long Join and Promote wait for the identities.
@@ -156,6 +158,7 @@ func (f *Federation) Join(ctx context.Context, text, address string) error {
 		Applicant: regions.Applicant{Keystone: f.cfg.Keystone, Federation: regions.Heritage(st)}}
 	if joined(st) {
 		req.Applicant.Version = regions.GetFederation(st).Version
+		req.InUse = f.projectsInUse(st)
 	}
 	if req.Applicant.Region, err = f.own(st, address); err != nil {
 		return err
@@ -197,6 +200,9 @@ func (f *Federation) rpcJoin(ctx context.Context, req *joinRequest) (*regions.Jo
 	req.Applicant.Key = rpc.Fingerprint(slices.Concat(append(slices.Clone(r.CAs), []byte(r.ClusterID))...))
 	admit := &regions.AdmitRequest{Applicant: req.Applicant, Hash: rpc.Fingerprint([]byte(req.Secret)), Now: now()}
 	if err := admit.Check(st); err != nil { // callers without a token must not fill the log
+		return nil, err
+	}
+	if err := checkReturn(st, req); err != nil {
 		return nil, err
 	}
 	if _, err := regions.Admit.Propose(ctx, f.core, admit); err != nil {
@@ -257,8 +263,14 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 	}
 	f.logger.Warn("promoting this region without the former one", "former", former, "copied_at",
 		regions.CopiedAt(st).Time())
-	_, err = regions.Promote.Propose(ctx, f.core, req)
-	return false, err
+	if _, err := regions.Promote.Propose(ctx, f.core, req); err != nil {
+		return false, err
+	}
+	hold := cmp.Or(regions.GetHold(st), &regions.Hold{})
+	if regions.Get(st, hold.RemovedSource) != nil { // this copy is from before that removal
+		return false, f.ForceRemove(ctx, hold.RemovedSource)
+	}
+	return false, nil
 }
 
 func (f *Federation) rpcHandOver(ctx context.Context, from string, req *regions.PromoteRequest) (*structs.Ack, error) {

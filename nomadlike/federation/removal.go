@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -22,18 +23,29 @@ import (
 // Remove is ForceRemove if the region answers, or else all others do. Otherwise it is KindConflict: regions that
 // are cut off together would go on trusting each other, and follow a promotion of the removed one.
 func (f *Federation) Remove(ctx context.Context, name string) error {
+	st := f.core.Stale()
+	if !joined(st) || regions.Followed(st) != "" || hasLeft(st) {
+		return f.ForceRemove(ctx, name) // which refuses in the first two cases
+	}
 	var silent []string
 	for _, s := range f.Survey(ctx) {
 		if s.Err != nil {
 			silent = append(silent, s.Name)
 		}
 	}
-	if len(silent) > 1 && slices.Contains(silent, name) && regions.Followed(f.core.Stale()) == "" {
+	if len(silent) > 1 && slices.Contains(silent, name) {
 		return structs.Errorf(structs.KindConflict, "the regions %s do not answer, and none of them would learn of "+
 			"the removal (want `kilonova region remove -force %s` if its servers are off for good)",
 			strings.Join(silent, ", "), name)
 	}
 	return f.ForceRemove(ctx, name)
+}
+
+// hasLeft reports whether this region has its authority from a promotion after its removal. The others refuse
+// it, so they never answer.
+func hasLeft(st state.Reader) bool {
+	own := regions.GetFederation(st)
+	return own.LeftSince(own.Version.Epoch-1) == regions.Own(st)
 }
 
 // ForceRemove takes a region out of the federation. It ends all tokens of the built-in Identity service.
@@ -124,8 +136,38 @@ func (f *Federation) askRemoval(ctx context.Context, st state.Reader) bool {
 func answerRemoval(st state.Reader, a *regions.Applicant) *regions.JoinRequest {
 	answer := &regions.JoinRequest{}
 	own := cmp.Or(regions.GetFederation(st), &regions.Federation{})
+	if own.LeftSince(a.Version.Epoch) != "" { // its removals are not those of the applicant's federation
+		return answer
+	}
 	if own.ID == a.Federation && own.Version.Includes(a.Version) && slices.Contains(own.Removed, a.Region.Name) {
 		answer.Federation.Removed = []string{a.Region.Name}
 	}
 	return answer
+}
+
+// projectsInUse returns joinRequest.InUse.
+func (f *Federation) projectsInUse(st state.Reader) map[structs.ProjectID]string {
+	names := map[structs.ProjectID]string{}
+	for p := range identities.Projects(st) {
+		if f.cfg.HasResources != nil && f.cfg.HasResources(st, p.ID) {
+			names[p.ID] = p.Name
+		}
+	}
+	return names
+}
+
+// checkReturn refuses a region that would lose a project with resources to the identities of st.
+func checkReturn(st state.Reader, req *joinRequest) error {
+	var lost []string
+	for id, name := range req.InUse {
+		if identities.GetProject(st, id) == nil {
+			lost = append(lost, name)
+		}
+	}
+	if len(lost) == 0 || req.Applicant.Keystone {
+		return nil
+	}
+	return structs.Errorf(structs.KindConflict, "region %s would lose the projects %s, which have resources there "+
+		"(want that region independent, and `kilonova project delete -purge` for each)", req.Applicant.Region.Name,
+		listProjects(lost))
 }

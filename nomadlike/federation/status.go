@@ -3,6 +3,7 @@ package federation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -85,7 +86,11 @@ func (f *Federation) Survey(ctx context.Context) []Status {
 			continue
 		}
 		all[i].Hold = a.Hold
-		if original == nil || a.Hold != "" || !a.Version.Includes(original.Version) {
+		own := regions.GetFederation(st)
+		if a.Version.Compare(own.Version) > 0 && slices.Contains(own.Removed, a.Version.Authority) {
+			all[i].Hold = fmt.Sprintf("it follows the removed region %s, and must join again", a.Version.Authority)
+		}
+		if original == nil || all[i].Hold != "" || !a.Version.Includes(original.Version) {
 			all[i].Lag = max(time.Duration(a.AgeMS), 1) * time.Millisecond
 		}
 	}

@@ -98,6 +98,10 @@ func change[Req, Resp any](f func(*state.Txn, *Req) (Resp, error)) func(*state.T
 }
 
 func requireAuthority(r state.Reader) error {
+	if GetHold(r) != nil && Followed(r) != "" {
+		return structs.Errorf(structs.KindUnavailable, "region %s is held, and does not follow the authoritative "+
+			"region %s: nothing was changed (`kilonova region list` says why)", Own(r), Followed(r))
+	}
 	if authority := Followed(r); authority != "" {
 		return structs.Errorf(structs.KindUnavailable, "only the authoritative region %s can do this, and the "+
 			"request has stayed in region %s: nothing was changed", authority, Own(r))

@@ -21,6 +21,8 @@ type Hold struct {
 	Authority string `codec:"authority,omitempty"`
 	// Removed says that this region was removed, so that its promotion holds the others.
 	Removed bool `codec:"removed,omitempty"`
+	// RemovedSource is that of the Comparison.
+	RemovedSource string `codec:"removed_source,omitempty"`
 }
 
 var holdTable = state.NewTable("identity_hold", func(*Hold) []string { return []string{only} })
@@ -30,9 +32,9 @@ func GetHold(r state.Reader) *Hold { return holdTable.Get(r, only) }
 
 // Comparison describes the shared tables of a source against those of this region.
 type Comparison struct {
-	Own, Source  *Federation
-	Differs      bool // in more than these two records and revocations
-	LosesProject bool // the source lacks a project of this region
+	Own, Source *Federation
+	Differs     bool // in more than these two records and revocations
+	Harms       bool // the source lacks a project of this region, or has a region that this one knows as removed
 }
 
 // MustHold reports whether this region needs an operator's consent to copy the tables of the source.
@@ -43,25 +45,26 @@ func MustHold(r state.Reader, c Comparison) bool {
 	switch {
 	case own.Pending() || claim < 0: // Replicate refuses a weaker claim
 		return false
+	case c.RemovedSource() != "":
+		return true
 	case hold.Accepted && hold.RestoreID == c.Source.LastRestore():
 		return false
-	case c.SourceWasRemoved():
-		return true
 	case own.Authority == Own(r):
-		return claim > 0 && c.LosesProject && !c.promotedFromOwn()
+		return claim > 0 && c.Harms && !c.promotedFromOwn()
 	case slices.ContainsFunc(c.Source.Restores, c.undoes):
 		return true
 	case claim > 0:
-		return c.unrelated() && c.LosesProject
+		return c.unrelated() && c.Harms
 	}
 	return c.unrelated() || hold.Authority == source.Authority || source.Serial < own.Serial
 }
 
-// SourceWasRemoved reports whether the source's stronger claim comes from the promotion of a removed region.
-func (c Comparison) SourceWasRemoved() bool {
-	return c.Source.Version.Compare(c.Own.Version) > 0 && slices.ContainsFunc(c.Source.Restores, func(r Restore) bool {
-		return r.Cause == byRemoval && r.To.Epoch >= c.Own.Version.Epoch
-	})
+// RemovedSource returns the removed region from whose promotion the source has its stronger claim, or "".
+func (c Comparison) RemovedSource() string {
+	if c.Source.Version.Compare(c.Own.Version) <= 0 {
+		return ""
+	}
+	return c.Source.LeftSince(c.Own.Version.Epoch)
 }
 
 // promotedFromOwn reports whether the source had every change of this region at its promotion.
@@ -77,9 +80,9 @@ func (c Comparison) undoes(r Restore) bool {
 	case slices.Contains(c.Own.Restores, r) || r.To.Includes(c.Own.Version):
 		return false
 	case r.Cause == byPromotion:
-		return c.LosesProject
+		return c.Harms
 	case len(c.Own.Restores) == 0: // an older log format has dropped them, so the copy may be from after r
-		return c.LosesProject || (r.Cause != byStart && c.Differs)
+		return c.Harms || (r.Cause != byStart && c.Differs)
 	}
 	return true
 }

@@ -3,6 +3,7 @@ package regions
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -34,6 +35,18 @@ const (
 func (f *Federation) addRestore(r Restore) {
 	all := append(slices.Clone(f.Restores), r)
 	f.Restores = all[max(0, len(all)-keptRestores):]
+}
+
+// LeftSince returns the region that has made this federation its own by a promotion after its removal, in an epoch
+// or a later one. It returns "" if there is none.
+func (f *Federation) LeftSince(epoch uint64) string {
+	for _, r := range f.Restores {
+		if r.Cause == byRemoval && r.To.Epoch >= epoch {
+			name, _, _ := strings.Cut(r.ID, "@") // see Promote
+			return name
+		}
+	}
+	return ""
 }
 
 // LastRestore returns the id of the newest Restore, or "".

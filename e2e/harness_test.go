@@ -45,6 +45,7 @@ var binary = sync.OnceValues(func() (string, error) {
 })
 
 func TestMain(m *testing.M) {
+	removeHostsAtInterrupt()
 	code := m.Run()
 	if p, err := binary(); err == nil && os.Getenv("KILONOVA_BIN") == "" {
 		_ = os.RemoveAll(filepath.Dir(p))

@@ -36,7 +36,7 @@ func newWire(t *testing.T) *wire {
 	t.Helper()
 	n := int(network.Add(1))
 	// 198.18.0.0/15 is for tests of network devices, so no real network has these addresses.
-	w := &wire{t: t, name: fmt.Sprintf("kn-e2e-%d-%d", os.Getpid(), n),
+	w := &wire{t: t, name: fmt.Sprint(spacePrefix, n),
 		net: fmt.Sprintf("198.%d.%d", 18+os.Getpid()%2, (os.Getpid()/2+n)%256), ca: t.TempDir()}
 	w.addSpace("wire")
 	w.ip("-n", w.space("wire"), "link", "add", "wire", "type", "bridge")

@@ -31,7 +31,7 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) ([
 		if err != nil {
 			return err
 		}
-		if len(devices.SelectByType((*types.VirtualDisk)(nil))) > g.Disks {
+		if len(g.addedDisks(devices)) > 0 {
 			return conflict("the VM %s has a disk that was added in vCenter and would stay behind", g.state.Name)
 		}
 		return g.export(ctx, path, false)

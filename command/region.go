@@ -278,7 +278,7 @@ func regionRemove() *definition {
 			"replaced, so all users must log in again. For administrators.",
 		flags: func(set *flag.FlagSet) {
 			set.BoolVar(&force, "force", false, "Remove it even if it is down together with another region. "+
-				"Only if its servers are off for good")
+				"Only if its servers are off for good, or if this region was itself removed")
 		},
 		run: func(ctx context.Context, s *session, args []string) error {
 			return s.changeRegion(ctx, args[0], "Removed: region %s. All users must log in again.",

@@ -143,8 +143,9 @@ func harmsOf(st state.Reader, rows []state.Row) (harms []string) {
 		harms = append(harms, "lacks the projects "+listProjects(lost))
 	}
 	for _, name := range regions.GetFederation(st).Removed {
-		if slices.ContainsFunc(rows, func(row state.Row) bool { return row.Table == "federated_regions" && row.ID[0] == name }) {
-			harms = append(harms, "has the removed region "+name)
+		adds := func(row state.Row) bool { return row.Table == "federated_regions" && row.ID[0] == name }
+		if slices.ContainsFunc(rows, adds) {
+			harms = append(harms, "has the removed region "+name+" until `kilonova region remove` is repeated there")
 		}
 	}
 	return harms

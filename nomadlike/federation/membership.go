@@ -128,8 +128,8 @@ type joinRequest struct {
 	Applicant regions.Applicant `codec:"applicant"`
 	// AsksRemoval makes it a question for answerRemoval, which needs no secret.
 	AsksRemoval bool `codec:"asks_removal,omitempty"`
-	// InUse has the names of the applicant's projects that have resources there.
-	InUse map[structs.ProjectID]string `codec:"in_use,omitempty"`
+	// Rejoin makes it a question that admits nobody. An older server admits the applicant.
+	Rejoin *rejoin `codec:"rejoin,omitempty"`
 }
 
 // copyTimeout is how long Join and Promote wait for the identities.
@@ -158,14 +158,13 @@ func (f *Federation) Join(ctx context.Context, text, address string) error {
 		Applicant: regions.Applicant{Keystone: f.cfg.Keystone, Federation: regions.Heritage(st)}}
 	if joined(st) {
 		req.Applicant.Version = regions.GetFederation(st).Version
-		req.InUse = f.projectsInUse(st)
 	}
 	if req.Applicant.Region, err = f.own(st, address); err != nil {
 		return err
 	}
 	var admitted *regions.JoinRequest
 	for _, addr := range t.Servers {
-		admitted, err = rpc.JoinRegion[regions.JoinRequest](ctx, f.pool, addr, t.Pin, req)
+		admitted, err = f.apply(ctx, addr, t.Pin, *req)
 		if !structs.IsKind(err, structs.KindUnavailable) && !structs.IsKind(err, structs.KindTimeout) {
 			break
 		}
@@ -202,8 +201,8 @@ func (f *Federation) rpcJoin(ctx context.Context, req *joinRequest) (*regions.Jo
 	if err := admit.Check(st); err != nil { // callers without a token must not fill the log
 		return nil, err
 	}
-	if err := checkReturn(st, req); err != nil {
-		return nil, err
+	if req.Rejoin != nil {
+		return &regions.JoinRequest{}, req.Rejoin.check(st, &req.Applicant)
 	}
 	if _, err := regions.Admit.Propose(ctx, f.core, admit); err != nil {
 		return nil, err
@@ -263,14 +262,13 @@ func (f *Federation) Promote(ctx context.Context) (handedOver bool, _ error) {
 	}
 	f.logger.Warn("promoting this region without the former one", "former", former, "copied_at",
 		regions.CopiedAt(st).Time())
-	if _, err := regions.Promote.Propose(ctx, f.core, req); err != nil {
-		return false, err
-	}
 	hold := cmp.Or(regions.GetHold(st), &regions.Hold{})
-	if regions.Get(st, hold.RemovedSource) != nil { // this copy is from before that removal
-		return false, f.ForceRemove(ctx, hold.RemovedSource)
+	if regions.Get(st, hold.RemovedSource) != nil {
+		f.logger.Warn("repeating a removal, all users must log in again", "region", hold.RemovedSource)
+		req.Remove = newRemoval(hold.RemovedSource)
 	}
-	return false, nil
+	_, err = regions.Promote.Propose(ctx, f.core, req)
+	return false, err
 }
 
 func (f *Federation) rpcHandOver(ctx context.Context, from string, req *regions.PromoteRequest) (*structs.Ack, error) {

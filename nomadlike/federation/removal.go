@@ -11,7 +11,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -20,8 +19,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Remove is ForceRemove if the region answers, or else all others do. Otherwise it is KindConflict: regions that
-// are cut off together would go on trusting each other, and follow a promotion of the removed one.
+// Remove is ForceRemove, but returns KindConflict if the region and another one are both silent. Regions that are
+// cut off together would go on trusting each other, and follow a promotion of the removed one.
 func (f *Federation) Remove(ctx context.Context, name string) error {
 	st := f.core.Stale()
 	if !joined(st) || regions.Followed(st) != "" || hasLeft(st) {
@@ -35,8 +34,8 @@ func (f *Federation) Remove(ctx context.Context, name string) error {
 	}
 	if len(silent) > 1 && slices.Contains(silent, name) {
 		return structs.Errorf(structs.KindConflict, "the regions %s do not answer, and none of them would learn of "+
-			"the removal (want `kilonova region remove -force %s` if its servers are off for good)",
-			strings.Join(silent, ", "), name)
+			"the removal (want `kilonova region remove -force %s` if its servers are off for good, or if this "+
+			"region was itself removed)", strings.Join(silent, ", "), name)
 	}
 	return f.ForceRemove(ctx, name)
 }
@@ -45,14 +44,17 @@ func (f *Federation) Remove(ctx context.Context, name string) error {
 // it, so they never answer.
 func hasLeft(st state.Reader) bool {
 	own := regions.GetFederation(st)
-	return own.LeftSince(own.Version.Epoch-1) == regions.Own(st)
+	return own.Departure().Compare(own.Version) == 0
 }
 
 // ForceRemove takes a region out of the federation. It ends all tokens of the built-in Identity service.
 func (f *Federation) ForceRemove(ctx context.Context, name string) error {
-	_, err := regions.Remove.Propose(ctx, f.core, &regions.RemoveRequest{Name: name, GossipKey: newKey(),
-		TokenKey: nomadlike.NewTokenKey(now())})
+	_, err := regions.Remove.Propose(ctx, f.core, newRemoval(name))
 	return err
+}
+
+func newRemoval(name string) *regions.RemoveRequest {
+	return &regions.RemoveRequest{Name: name, GossipKey: newKey(), TokenKey: nomadlike.NewTokenKey(now())}
 }
 
 // A region that has missed a removal cannot tell the removed region's promotion from a failover, so the removed
@@ -136,38 +138,11 @@ func (f *Federation) askRemoval(ctx context.Context, st state.Reader) bool {
 func answerRemoval(st state.Reader, a *regions.Applicant) *regions.JoinRequest {
 	answer := &regions.JoinRequest{}
 	own := cmp.Or(regions.GetFederation(st), &regions.Federation{})
-	if own.LeftSince(a.Version.Epoch) != "" { // its removals are not those of the applicant's federation
+	if own.Departure().Compare(a.Version) > 0 { // its removals are not those of the applicant's federation
 		return answer
 	}
 	if own.ID == a.Federation && own.Version.Includes(a.Version) && slices.Contains(own.Removed, a.Region.Name) {
 		answer.Federation.Removed = []string{a.Region.Name}
 	}
 	return answer
-}
-
-// projectsInUse returns joinRequest.InUse.
-func (f *Federation) projectsInUse(st state.Reader) map[structs.ProjectID]string {
-	names := map[structs.ProjectID]string{}
-	for p := range identities.Projects(st) {
-		if f.cfg.HasResources != nil && f.cfg.HasResources(st, p.ID) {
-			names[p.ID] = p.Name
-		}
-	}
-	return names
-}
-
-// checkReturn refuses a region that would lose a project with resources to the identities of st.
-func checkReturn(st state.Reader, req *joinRequest) error {
-	var lost []string
-	for id, name := range req.InUse {
-		if identities.GetProject(st, id) == nil {
-			lost = append(lost, name)
-		}
-	}
-	if len(lost) == 0 || req.Applicant.Keystone {
-		return nil
-	}
-	return structs.Errorf(structs.KindConflict, "region %s would lose the projects %s, which have resources there "+
-		"(want that region independent, and `kilonova project delete -purge` for each)", req.Applicant.Region.Name,
-		listProjects(lost))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 func TestRemovalThatNobodyWouldLearnOf(t *testing.T) {
@@ -85,4 +86,26 @@ func TestFollowerOfARemovedRegionShows(t *testing.T) {
 	require.NoError(t, north.join(east.token("north")))
 	north.requireFollows(east)
 	require.Nil(t, regions.Get(north.Stale(), "west"))
+}
+
+func TestRemovedRegionWinsNoTie(t *testing.T) {
+	t.Parallel()
+	own := &regions.Federation{Version: regions.Version{Epoch: 2, Authority: "zulu", Serial: 1}}
+	_, west, _ := newMissedRemoval(t, true)
+	west.promote()
+	require.Equal(t, "west", regions.Comparison{Own: own, Source: regions.GetFederation(west.Stale())}.RemovedSource())
+}
+
+func TestMemberThatMissedADeletionJoinsAgain(t *testing.T) {
+	t.Parallel()
+	east, west := newAuthority(t, 1), newSite(t, "west", false)
+	require.NoError(t, east.addProject("used"))
+	require.NoError(t, west.join(east.token("west")))
+	copied := regions.GetFederation(west.Stale())
+	east.deleteProject("used")
+	question := &rejoin{Projects: map[structs.ProjectID]string{"used": "used"}, Restores: copied.Restores}
+	applicant := &regions.Applicant{Region: regions.Region{Name: "west"}, Version: copied.Version}
+	require.NoError(t, question.check(east.Stale(), applicant))
+	applicant.Version.Serial += 100
+	require.ErrorContains(t, question.check(east.Stale(), applicant), "would lose the projects used")
 }

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,7 +88,8 @@ func (f *Federation) Survey(ctx context.Context) []Status {
 		}
 		all[i].Hold = a.Hold
 		own := regions.GetFederation(st)
-		if a.Version.Compare(own.Version) > 0 && slices.Contains(own.Removed, a.Version.Authority) {
+		strayed := a.Version.Compare(own.Version) > 0 && slices.Contains(own.Removed, a.Version.Authority)
+		if strayed && regions.Followed(st) == "" { // a copy may have missed that region's return
 			all[i].Hold = fmt.Sprintf("it follows the removed region %s, and must join again", a.Version.Authority)
 		}
 		if original == nil || all[i].Hold != "" || !a.Version.Includes(original.Version) {
@@ -151,9 +153,13 @@ func (f *Federation) source() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	removed := f.removed(regions.GetFederation(st))
+	hold := cmp.Or(regions.GetHold(st), &regions.Hold{})
 	for r := range regions.All(st) {
 		claim := f.claims[r.Name]
 		if claim == nil || claim.Version.Pending() || slices.Contains(removed, claim.Version.Authority) {
+			continue
+		}
+		if claim.Version.Authority == hold.RemovedSource && claim.Version.Epoch <= hold.Epoch {
 			continue
 		}
 		if claim.Version.Compare(best) > 0 {

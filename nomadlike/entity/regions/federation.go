@@ -56,6 +56,8 @@ type PromoteRequest struct {
 	Name string       `codec:"name"`
 	From uint64       `codec:"from"`
 	Now  structs.Time `codec:"now"`
+	// Remove, if set, repeats a removal that this region's copy has missed.
+	Remove *RemoveRequest `codec:"remove,omitempty" since:"16"`
 }
 
 const only = "federation" // the id in a table with one record
@@ -145,19 +147,24 @@ var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *Pro
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "region %s was promoted meanwhile", f.Version.Authority)
 	}
 	hold := cmp.Or(GetHold(tx), &Hold{})
+	next := Version{Epoch: max(r.From, hold.Epoch) + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
 	if Followed(tx) == "" { // the original becomes a complete copy
 		ageTable.Put(tx, &copyAge{At: r.Now})
 	} else if settings.Reached(tx, fsm.FormatOwners) {
 		restore := Restore{ID: fmt.Sprintf("%s@%d", r.Name, tx.Index()), To: f.Version, Cause: byPromotion}
 		if hold.Removed {
 			restore.Cause = byRemoval
+			restore.Region, restore.Epoch = next.Authority, next.Epoch
 		}
 		f.addRestore(restore)
 	}
 	takeStaged(tx)
 	holdTable.Delete(tx, only)
-	f.Version = Version{Epoch: max(r.From, hold.Epoch) + 1, Authority: r.Name, Serial: f.Version.Serial + 1}
+	f.Version = next
 	federationTable.Put(tx, &f)
 	putOffer(tx)
+	if r.Remove != nil {
+		return change(applyRemove)(tx, r.Remove)
+	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatRegions)

@@ -61,10 +61,18 @@ func MustHold(r state.Reader, c Comparison) bool {
 
 // RemovedSource returns the removed region from whose promotion the source has its stronger claim, or "".
 func (c Comparison) RemovedSource() string {
-	if c.Source.Version.Compare(c.Own.Version) <= 0 {
+	departure := c.Source.Departure()
+	if departure.Compare(c.Own.Version) <= 0 {
 		return ""
 	}
-	return c.Source.LeftSince(c.Own.Version.Epoch)
+	return departure.Authority
+}
+
+// OnlyLags reports whether the source has every change of this region, under the same claim.
+func (c Comparison) OnlyLags() bool {
+	own, source := c.Own.Version, c.Source.Version
+	wentBack := c.unrelated() || slices.ContainsFunc(c.Source.Restores, c.undoes)
+	return source.Compare(own) == 0 && source.Includes(own) && !wentBack
 }
 
 // promotedFromOwn reports whether the source had every change of this region at its promotion.

@@ -122,7 +122,9 @@ var Update = fsm.RegisterOnce(701, "region-update", change(func(tx *state.Txn, r
 })).Since(fsm.FormatRegions)
 
 // Remove removes a region, and the tokens with which it could join again.
-var Remove = fsm.RegisterOnce(702, "region-remove", change(func(tx *state.Txn, r *RemoveRequest) (fsm.None, error) {
+var Remove = fsm.RegisterOnce(702, "region-remove", change(applyRemove)).Since(fsm.FormatRegions)
+
+func applyRemove(tx *state.Txn, r *RemoveRequest) (fsm.None, error) {
 	if _, err := Find(tx, r.Name); err != nil {
 		return fsm.None{}, err
 	}
@@ -143,4 +145,4 @@ var Remove = fsm.RegisterOnce(702, "region-remove", change(func(tx *state.Txn, r
 	}
 	identities.PutTokenKey(tx, &r.TokenKey)
 	return fsm.None{}, nil
-})).Since(fsm.FormatRegions)
+}

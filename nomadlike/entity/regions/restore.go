@@ -3,7 +3,6 @@ package regions
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -21,6 +20,9 @@ type Restore struct {
 	ID    string  `codec:"id"`
 	To    Version `codec:"to"`
 	Cause cause   `codec:"cause,omitempty"`
+	// Region and Epoch are the claim that a promotion after a removal has begun.
+	Region string `codec:"region,omitempty"`
+	Epoch  uint64 `codec:"epoch,omitempty"`
 }
 
 type cause string
@@ -37,16 +39,14 @@ func (f *Federation) addRestore(r Restore) {
 	f.Restores = all[max(0, len(all)-keptRestores):]
 }
 
-// LeftSince returns the region that has made this federation its own by a promotion after its removal, in an epoch
-// or a later one. It returns "" if there is none.
-func (f *Federation) LeftSince(epoch uint64) string {
-	for _, r := range f.Restores {
-		if r.Cause == byRemoval && r.To.Epoch >= epoch {
-			name, _, _ := strings.Cut(r.ID, "@") // see Promote
-			return name
+// Departure returns the claim of the last promotion of a removed region. Without one it is zero, the weakest claim.
+func (f *Federation) Departure() Version {
+	for _, r := range slices.Backward(f.Restores) {
+		if r.Cause == byRemoval {
+			return Version{Epoch: r.Epoch, Authority: r.Region}
 		}
 	}
-	return ""
+	return Version{}
 }
 
 // LastRestore returns the id of the newest Restore, or "".

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
@@ -23,6 +24,7 @@ const maxError = 1500
 // TestErrorsDoNotRepeatTheirInput puts a long text into each value of each valid body, beside them as a key, and
 // into the path, the query and the version.
 func TestErrorsDoNotRepeatTheirInput(t *testing.T) {
+	testtool.Slow(t)
 	t.Parallel()
 	w := newWalk(t, "")
 	long := strings.Repeat("a word ", maxError/2)

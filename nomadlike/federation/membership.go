@@ -128,7 +128,7 @@ type joinRequest struct {
 	Applicant regions.Applicant `codec:"applicant"`
 	// AsksRemoval makes it a question for answerRemoval, which needs no secret.
 	AsksRemoval bool `codec:"asks_removal,omitempty"`
-	// Rejoin makes it a question that admits nobody. An older server admits the applicant.
+	// Rejoin, if set, only asks whether the applicant would lose projects. An older server ignores the field.
 	Rejoin *rejoin `codec:"rejoin,omitempty"`
 }
 

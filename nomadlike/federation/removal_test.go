@@ -76,7 +76,7 @@ func TestFailoverUndoesNoRemoval(t *testing.T) {
 	east.requireFollows(north)
 }
 
-// This follows a wrong use of ForceRemove.
+// A region can follow a removed one if an operator has forced the removal while both were cut off.
 func TestFollowerOfARemovedRegionShows(t *testing.T) {
 	t.Parallel()
 	east, _, north := newMissedRemoval(t, false)

@@ -21,7 +21,7 @@ type Hold struct {
 	Authority string `codec:"authority,omitempty"`
 	// Removed says that this region was removed, so that its promotion holds the others.
 	Removed bool `codec:"removed,omitempty"`
-	// RemovedSource is that of the Comparison.
+	// RemovedSource names a removed region that was promoted, and that this one must not follow.
 	RemovedSource string `codec:"removed_source,omitempty"`
 }
 
@@ -59,7 +59,8 @@ func MustHold(r state.Reader, c Comparison) bool {
 	return c.unrelated() || hold.Authority == source.Authority || source.Serial < own.Serial
 }
 
-// RemovedSource returns the removed region from whose promotion the source has its stronger claim, or "".
+// RemovedSource returns a removed region that was promoted, if the source follows it and this region does not.
+// Otherwise it returns "".
 func (c Comparison) RemovedSource() string {
 	departure := c.Source.Departure()
 	if departure.Compare(c.Own.Version) <= 0 {

@@ -20,7 +20,7 @@ type Restore struct {
 	ID    string  `codec:"id"`
 	To    Version `codec:"to"`
 	Cause cause   `codec:"cause,omitempty"`
-	// Region and Epoch are the claim that a promotion after a removal has begun.
+	// Region and Epoch are set for byRemoval: the promoted region, and the epoch that it began.
 	Region string `codec:"region,omitempty"`
 	Epoch  uint64 `codec:"epoch,omitempty"`
 }

@@ -36,11 +36,26 @@ func (f *Federation) apply(ctx context.Context, addr, pin string, req joinReques
 		for _, p := range some {
 			question.Rejoin.Projects[p.ID] = p.Name
 		}
-		if _, err := rpc.JoinRegion[regions.JoinRequest](ctx, f.pool, addr, pin, &question); err != nil {
+		answer, err := rpc.JoinRegion[regions.JoinRequest](ctx, f.pool, addr, pin, &question)
+		if err != nil {
+			return nil, err
+		}
+		if err := requireChecked(st, answer); err != nil {
 			return nil, err
 		}
 	}
 	return rpc.JoinRegion[regions.JoinRequest](ctx, f.pool, addr, pin, &req)
+}
+
+// requireChecked refuses the answer of an older server, which admits without a check, if this region may have
+// projects of its own: it is independent or held.
+func requireChecked(st state.Reader, answer *regions.JoinRequest) error {
+	follows := regions.Followed(st) != "" && regions.GetHold(st) == nil
+	if answer.Federation.ID == "" || follows {
+		return nil
+	}
+	return structs.Errorf(structs.KindConflict, "region %s has admitted this one, but cannot tell whether it would "+
+		"lose projects (want its servers upgraded, and the join repeated)", answer.Federation.Version.Authority)
 }
 
 // check refuses an applicant whose projects st lacks, unless it is a member that has only missed their deletion.

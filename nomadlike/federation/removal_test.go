@@ -109,3 +109,12 @@ func TestMemberThatMissedADeletionJoinsAgain(t *testing.T) {
 	applicant.Version.Serial += 100
 	require.ErrorContains(t, question.check(east.Stale(), applicant), "would lose the projects used")
 }
+
+func TestIndependentRegionNeedsTheCheckOfProjects(t *testing.T) {
+	t.Parallel()
+	east, west, north := newMissedRemoval(t, true)
+	west.promote()
+	admission := &regions.JoinRequest{Federation: *regions.GetFederation(east.Stale())}
+	require.ErrorContains(t, requireChecked(west.Stale(), admission), "want its servers upgraded")
+	require.NoError(t, requireChecked(north.Stale(), &regions.JoinRequest{}))
+}

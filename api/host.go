@@ -46,6 +46,7 @@ type Host struct {
 	Driver             string            `json:"driver"`
 	DriverHealthy      bool              `json:"driver_healthy"`
 	DriverHealth       string            `json:"driver_health"`
+	DriverMethods      []string          `json:"driver_methods"` // the optional ones that it declares
 	FailedChecks       []FailedCheck     `json:"failed_checks"`
 	HypervisorType     string            `json:"hypervisor_type"`
 	HypervisorVersion  int64             `json:"hypervisor_version"`

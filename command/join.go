@@ -123,7 +123,7 @@ func (c *joinCloud) run(ctx context.Context, s *session, args []string) error {
 		fmt.Fprintf(s.Out, "  kilonova operator raft list-peers\n  kilonova join-token revoke %s\n", token.ID)
 	}
 	if m.Client.Enabled {
-		fmt.Fprintf(s.Out, "  kilonova host status %s\n", m.Name)
+		fmt.Fprintf(s.Out, "  kilonova host status %s\n  kilonova operator selftest -host %[1]s\n", m.Name)
 	}
 	return nil
 }

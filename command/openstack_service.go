@@ -39,6 +39,14 @@ func (in *service) call(ctx context.Context, method, path string, body, answer a
 	return nil
 }
 
+// unlessGone returns nil for the answer 404, and else err.
+func unlessGone(err error) error {
+	if gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
+		return nil
+	}
+	return err
+}
+
 func (c *connection) computeAPI() (*service, error) {
 	return c.open("compute", openstack.NewComputeV2, computeMicroversion)
 }

@@ -63,13 +63,7 @@ func init() {
 		return quotaCommand(definition{name: "reset", usage: "[options] PROJECT", min: 1, max: 1,
 			synopsis: "Give a project the default limits", prose: "Removes what `kilonova quota set` has set.",
 		}, func(ctx context.Context, q *request, project string, _ []quotaView) error {
-			return q.eachQuotaAPI(func(a quotaAPI, in *service) error {
-				err := in.call(ctx, http.MethodDelete, a.path+project, nil, nil)
-				if gophercloud.ResponseCodeIs(err, http.StatusNotFound) { // Neutron's answer if none was set
-					return nil
-				}
-				return err
-			})
+			return q.resetQuotas(ctx, project)
 		})
 	})
 }
@@ -94,6 +88,12 @@ func quotaCommand(d definition, run func(context.Context, *request, string, []qu
 			return err
 		}
 		return run(ctx, q, project, all)
+	})
+}
+
+func (c *connection) resetQuotas(ctx context.Context, project string) error {
+	return c.eachQuotaAPI(func(a quotaAPI, in *service) error {
+		return unlessGone(in.call(ctx, http.MethodDelete, a.path+project, nil, nil)) // Neutron has none unless set
 	})
 }
 

@@ -183,6 +183,10 @@ func TestHyperV(t *testing.T) {
 	const source = "../drivers/hyperv/simulator/hyperv-simulator"
 	out, err := exec.Command("go", "build", "-o", program, source).CombinedOutput()
 	require.NoError(t, err, string(out))
+	t.Run("selftest", func(t *testing.T) {
+		t.Parallel()
+		testHyperVSelftest(t, program)
+	})
 	t.Run("life", func(t *testing.T) {
 		t.Parallel()
 		f := startHyperV(t, program, "")

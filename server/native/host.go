@@ -70,7 +70,7 @@ func viewHost(h *instances.Host) *hostView {
 			Sockets: h.CPUInfo.Sockets, Cores: h.CPUInfo.Cores,
 			Threads: h.CPUInfo.Threads, Features: list(h.CPUInfo.Features)},
 		Total: resources(h.Total), Reserved: resources(h.Reserved), Traits: list(h.Traits), Attributes: h.Attributes,
-		ImageFormats: list(h.ImageFormats), CPUPercent: cpu, MemoryUsedMiB: memory,
+		DriverMethods: list(h.Methods), ImageFormats: list(h.ImageFormats), CPUPercent: cpu, MemoryUsedMiB: memory,
 		CreatedAt: stamp(h.CreatedAt), UpdatedAt: stamp(h.UpdatedAt), CreateIndex: h.CreateIndex,
 		ModifyIndex: h.ModifyIndex}}
 }

@@ -232,16 +232,20 @@ func (a *agent) waitReady() {
 // eventually calls f until it returns nil. After the limit the test fails with the last error.
 func eventually(t *testing.T, limit time.Duration, what string, f func() error) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
+	began := time.Now()
 	for {
+		tried := time.Now()
 		err := f()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > limit {
 			t.Fatalf("%s: timeout after %v: %v", what, limit, err)
 		}
-		time.Sleep(30 * time.Millisecond)
+		// A try with the stock client starts Python and logs in. Without longer pauses, the wait for an emulated
+		// guest takes as much processor time as that guest.
+		pause := min(4*time.Since(tried), time.Since(began)/4, 5*time.Second)
+		time.Sleep(max(pause, 30*time.Millisecond))
 	}
 }
 

@@ -12,9 +12,11 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os/signal"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/hashicorp/cli"
 	"github.com/posener/complete"
@@ -168,6 +170,14 @@ func (a *adapter) runWith(s *session, args []string) error {
 		s.general.log = s
 	}
 	return a.run(a.ctx, s, args)
+}
+
+// untilHangup makes the loss of the terminal an interrupt too, except under nohup.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
 }
 
 // flagGiven reports whether the command line has a flag, even with its default value.

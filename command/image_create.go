@@ -11,10 +11,8 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -67,11 +65,8 @@ func (c *imageCreate) flags(set *flag.FlagSet) {
 }
 
 func (c *imageCreate) run(ctx context.Context, s *session, args []string) error {
-	if !signal.Ignored(syscall.SIGHUP) { // a lost terminal is an interrupt too, except under nohup
-		var stop func()
-		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
-		defer stop()
-	}
+	ctx, stop := untilHangup(ctx)
+	defer stop()
 	name, source := args[0], args[len(args)-1]
 	known := findDistribution(source)
 	if info, err := os.Stat(source); err == nil && !info.IsDir() && len(args) == 2 {

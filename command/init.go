@@ -147,7 +147,7 @@ func sayNext(s *session, conf *config.Config) {
 		fmt.Fprintf(s.Out, "The dashboard is at %s/ui. For a link that logs in:\n\n  kilonova ui\n\n",
 			apiURL(conf, conf.HTTP.Advertise))
 	}
-	fmt.Fprintf(s.Out, `To prove that guests, networks and volumes work on each host, with the image debian-13:
+	fmt.Fprintf(s.Out, `To prove that guests, networks and volumes work on each host, once the cloud has an image:
 
   kilonova operator selftest
 

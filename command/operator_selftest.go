@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
@@ -62,15 +64,18 @@ func (c *operatorSelftest) flags(set *flag.FlagSet) {
 	set.Var(&c.hosts, "host", "Test this `HOST`; can be repeated. Another one may get its peer and its migrations. "+
 		"Default: all but bare metal")
 	set.StringVar(&c.image, "image", "", "Boot this `IMAGE`: a Linux with cloud-init. Default: a distribution's image "+
-		"that the cloud has, or a blank disk if no guest is asked")
+		"that the cloud has, or a blank disk for -api-only and the fake driver")
 	set.StringVar(&c.network, "network", "", "Put the guests on this existing `NETWORK`. Default: a new one, or a "+
 		"shared one for hosts with virtual switches")
-	set.BoolVar(&c.apiOnly, "api-only", false, "Ask no guest, and check only what the API shows; for images "+
-		"without cloud-init or a shell")
+	set.BoolVar(&c.apiOnly, "api-only", false, "Check only what the API shows, and nothing inside the guests; "+
+		"for images without cloud-init or a shell")
 	set.DurationVar(&c.timeout, "timeout", 15*time.Minute, "Fail a step after this `DURATION`")
 }
 
 func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) error {
+	ctx, stop := untilHangup(ctx)
+	defer stop()
+	signal.Ignore(syscall.SIGPIPE) // Ctrl-C also ends a tee, and a write to it must not prevent the clean-up
 	l, err := s.login(ctx)
 	if err != nil {
 		return err
@@ -90,8 +95,13 @@ func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) erro
 	if err != nil {
 		return err
 	}
-	projects, err := newTestProjects(admin, server.Region)
+	projects, err := newTestProjects(s, admin, server.Region)
 	if err != nil {
+		return err
+	}
+	asText := !s.output.json && s.output.parsed == nil
+	c.lines = pick(asText, s.Out, s.Err)
+	if err := projects.removeAbandoned(ctx, c.add); err != nil {
 		return err
 	}
 	chosen, err := c.chooseHosts(s, all)
@@ -108,17 +118,12 @@ func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) erro
 		return err
 	}
 
-	asText := !s.output.json && s.output.parsed == nil
-	c.lines = pick(asText, s.Out, s.Err)
 	c.begin(server, image, chosen)
-	if err := projects.removeAbandoned(ctx, s, c.add); err != nil {
-		return err
-	}
 	project, err := projects.create(ctx)
 	if err != nil {
 		return err
 	}
-	err = prepareSelftest(ctx, s, l, project, image, test)
+	err = prepareSelftest(ctx, l, project, image, test)
 	if err == nil {
 		err = test.Run(ctx, chosen, all)
 	}
@@ -157,9 +162,9 @@ func (c *operatorSelftest) chooseHosts(s *session, all []api.Host) (chosen []api
 }
 
 // prepareSelftest gives the test its project and its image, which is nil for a blank disk.
-func prepareSelftest(ctx context.Context, s *session, l *login, project *testProject, image *images.Image,
+func prepareSelftest(ctx context.Context, l *login, project *testProject, image *images.Image,
 	test *selftest.Test) error {
-	inside, err := project.logIn(ctx, s, l)
+	inside, err := project.logIn(ctx, l)
 	if err != nil {
 		return err
 	}
@@ -191,7 +196,8 @@ func (c *operatorSelftest) printf(format string, args ...any) {
 
 func (c *operatorSelftest) begin(server api.Self, image *images.Image, hosts []api.Host) {
 	r := &c.report
-	*r = selftestReport{Version: version.Get().String(), ServerVersion: server.Version, Region: server.Region}
+	*r = selftestReport{Version: version.Get().String(), ServerVersion: server.Version, Region: server.Region,
+		Steps: r.Steps}
 	if image != nil {
 		r.Image = cmp.Or(image.Name, image.ID)
 	}

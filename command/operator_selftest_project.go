@@ -31,6 +31,7 @@ var testProjectName = lazyregexp.New(`^` + testProjectPrefix + `[a-z2-7]{8}$`)
 
 // testProjects makes and finds the projects of `operator selftest` for one region.
 type testProjects struct {
+	session  *session
 	admin    *connection
 	identity *service
 	tag      string // has the region, because a federation shares its projects
@@ -42,9 +43,10 @@ type testProject struct {
 	stopHeartbeat func()
 }
 
-func newTestProjects(admin *connection, region string) (*testProjects, error) {
+func newTestProjects(s *session, admin *connection, region string) (*testProjects, error) {
 	identity, err := admin.identityAPI()
-	return &testProjects{admin: admin, identity: identity, tag: testProjectPrefix + url.QueryEscape(region)}, err
+	tag := testProjectPrefix + url.QueryEscape(region)
+	return &testProjects{session: s, admin: admin, identity: identity, tag: tag}, err
 }
 
 func (t *testProjects) list(ctx context.Context) ([]record, error) {
@@ -57,12 +59,12 @@ func (t *testProjects) list(ctx context.Context) ([]record, error) {
 }
 
 // removeAbandoned removes the projects of tests that were killed.
-func (t *testProjects) removeAbandoned(ctx context.Context, s *session, report func(selftest.Result)) error {
+func (t *testProjects) removeAbandoned(ctx context.Context, report func(selftest.Result)) error {
 	silent, err := t.list(ctx)
 	if err != nil || len(silent) == 0 {
 		return err
 	}
-	s.notef("Found the project of another test. Waiting up to %s to see whether that still runs.", abandonedAfter)
+	t.session.notef("Found the project of another test. Waiting up to %s to see if that still runs.", abandonedAfter)
 	began := time.Now()
 	err = wait.Poll(ctx, wait.Every(time.Second), func() (bool, error) {
 		present, err := t.list(ctx)
@@ -76,9 +78,13 @@ func (t *testProjects) removeAbandoned(ctx context.Context, s *session, report f
 	if err != nil {
 		return err
 	}
-	for _, p := range silent {
+	results := make(chan selftest.Result)
+	for _, p := range silent { // all at once, because each can wait for the same service
 		project := &testProject{testProjects: t, id: p.text("id"), name: p.text("name"), stopHeartbeat: func() {}}
-		report(project.remove(ctx))
+		go func() { results <- project.remove(ctx) }()
+	}
+	for range silent {
+		report(<-results)
 	}
 	return ctx.Err()
 }
@@ -101,9 +107,7 @@ func (t *testProjects) create(ctx context.Context) (*testProject, error) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for wait.Sleep(beating, testHeartbeat) {
-			// The steps report an API that fails.
-			_, _ = projectResource.send(beating, t.identity, http.MethodPatch, projectResource.at(p.id),
-				object{"description": heartbeatText()})
+			p.beat(beating)
 		}
 	})
 	p.stopHeartbeat = func() {
@@ -111,6 +115,14 @@ func (t *testProjects) create(ctx context.Context) (*testProject, error) {
 		running.Wait()
 	}
 	return p, nil
+}
+
+// beat ignores errors: the steps report an API that fails.
+func (p *testProject) beat(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, testHeartbeat)
+	defer cancel()
+	fields := object{"description": heartbeatText()}
+	_, _ = projectResource.send(ctx, p.identity, http.MethodPatch, projectResource.at(p.id), fields)
 }
 
 // prefix begins the names of the project's resources.
@@ -125,7 +137,7 @@ var testQuotas = map[string]object{
 }
 
 // logIn makes the user an administrator of the project, lifts its quotas, and returns a connection to it.
-func (p *testProject) logIn(ctx context.Context, s *session, l *login) (*connection, error) {
+func (p *testProject) logIn(ctx context.Context, l *login) (*connection, error) {
 	role, err := roleResource.find(ctx, p.identity, "admin")
 	if err != nil {
 		return nil, err
@@ -137,16 +149,18 @@ func (p *testProject) logIn(ctx context.Context, s *session, l *login) (*connect
 	err = p.admin.eachQuotaAPI(func(a quotaAPI, in *service) error {
 		return selftest.API(in.call).Write(ctx, http.MethodPut, a.path+p.id, object{a.key: testQuotas[a.name]}, nil)
 	})
-	if err != nil {
-		return nil, err
+	if err != nil && ctx.Err() == nil {
+		p.session.notef("The test keeps default quotas: %v", err)
 	}
 	l.auth.Scope = &gophercloud.AuthScope{ProjectID: p.id}
-	return s.general.connect(ctx, l)
+	return p.session.general.connect(ctx, l)
 }
 
 // remove deletes the project last, so that the next test finds what is left.
 func (p *testProject) remove(ctx context.Context) selftest.Result {
 	defer p.stopHeartbeat()
+	ctx, cancel := context.WithTimeout(ctx, testCleanupLimit+time.Minute)
+	defer cancel()
 	began := time.Now()
 	err := p.sweep(ctx)
 	if err == nil {
@@ -157,8 +171,9 @@ func (p *testProject) remove(ctx context.Context) selftest.Result {
 	}
 	result := selftest.NewResult("", "clean-up", time.Since(began), "deleted the project "+p.name, err)
 	if err != nil {
-		result.Cause = "a host or a server is down"
-		result.Cure = "when it is back, run the test again; it deletes what is left in the project " + p.name
+		result.Cause = pick(isDenied(err), "the token has expired, or a policy refuses",
+			"a service, a host or a store does not answer")
+		result.Cure = "when that is fixed, run the test again; it deletes what is left in the project " + p.name
 	}
 	return result
 }

@@ -22,9 +22,10 @@ func (p *testProject) sweep(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, testCleanupLimit)
 	defer cancel()
 	var obstacle error
+	noted := time.Now()
 	err := wait.Poll(ctx, wait.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, func() (bool, error) {
 		var first error
-		// A resource comes before those that it uses. One that stays does not keep the unrelated ones.
+		// A resource comes before those that it uses. After an error the others are still tried.
 		for _, r := range []*resource{floatingIPResource, instanceResource, volumeResource, imageResource, portResource,
 			routerResource, networkResource, securityGroupResource, flavorResource} {
 			first = cmp.Or(first, p.sweepAll(ctx, r))
@@ -32,7 +33,11 @@ func (p *testProject) sweep(ctx context.Context) error {
 		if ctx.Err() == nil {
 			obstacle = first
 		}
-		return first == nil, nil
+		if obstacle != nil && time.Since(noted) > time.Minute {
+			noted = time.Now()
+			p.session.notef("Still cleaning up: %v", obstacle)
+		}
+		return first == nil || isDenied(first), nil
 	})
 	return cmp.Or(obstacle, err)
 }
@@ -51,7 +56,7 @@ func (p *testProject) sweepAll(ctx context.Context, r *resource) error {
 		refusal := unlessGone(sweepItem(ctx, r, in, item))
 		// The API makes this group again for each list. It goes with the project.
 		if r != securityGroupResource || item.text("name") != "default" {
-			err = fmt.Errorf("%s is left: %w", r.label(item), cmp.Or(refusal, errors.New("its deletion does not end")))
+			err = fmt.Errorf("%s is left: %w", r.label(item), cmp.Or(refusal, errors.New("its deletion has not ended")))
 		}
 	}
 	return err
@@ -93,4 +98,9 @@ func sweepItem(ctx context.Context, r *resource, in *service, item record) error
 		return nil
 	}
 	return r.remove(ctx, in, item)
+}
+
+func isDenied(err error) bool {
+	return gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) ||
+		gophercloud.ResponseCodeIs(err, http.StatusForbidden)
 }

@@ -35,7 +35,7 @@ func (s *site) requireSelftestPasses(args ...string) {
 		require.Contains(s.t, h.Accelerator, "emulated")
 		require.NotEmpty(s.t, h.Versions["libvirt"])
 	}
-	require.NotContains(s.t, r.lines.String(), "no guest")
+	require.NotContains(s.t, r.lines.String(), "not checked")
 	s.requireClean(time.Minute)
 }
 

@@ -3,12 +3,15 @@
 package e2e
 
 import (
+	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -135,6 +138,10 @@ func TestSelftestOfFakeHosts(t *testing.T) {
 	require.Contains(t, r.step("client-1", "live migration").Text, "no other host")
 	require.Equal(t, "the host is disabled", r.step("client-2", "boot").Text)
 
+	f.cli("image", "create", "-disk-format", "raw", "-property", "hypervisor_type=hyperv", "other", tempFile(t, "disk"))
+	r = f.selftest(1, "-image", "other")
+	require.Equal(t, "the image is for another kind of host", r.step("client-1", "boot").Cause)
+
 	for args, refusal := range map[string]string{"-host client-2": "no enabled host", "-host nowhere": "no host with",
 		"-image none": "no image with", "-network none": "no network with", "-timeout 0s": "invalid -timeout"} {
 		out, err := f.adminCommand(f.servers[0], strings.Fields("operator selftest "+args)...).CombinedOutput()
@@ -155,6 +162,20 @@ func TestSelftestCleansUpAfterSignals(t *testing.T) {
 		require.Equal(t, 130, r.cmd.ProcessState.ExitCode(), r.lines.String())
 		require.ElementsMatch(t, before, f.allIDs(), r.lines.String())
 	}
+
+	// The terminal is lost, and with it the reader of the output.
+	piped := f.adminCommand(f.servers[0], "operator", "selftest")
+	out, err := piped.StdoutPipe()
+	require.NoError(t, err)
+	piped.Stderr = piped.Stdout
+	require.NoError(t, piped.Start())
+	lines := bufio.NewScanner(out)
+	for !strings.Contains(lines.Text(), "boot") {
+		require.True(t, lines.Scan())
+	}
+	require.NoError(t, errors.Join(out.Close(), piped.Process.Signal(syscall.SIGHUP)))
+	_ = piped.Wait()
+	require.ElementsMatch(t, before, f.allIDs())
 
 	killed := f.startSelftest()
 	killed.awaitLine("snapshot")

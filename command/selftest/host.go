@@ -31,6 +31,9 @@ func Describe(h *api.Host) Host {
 		"agent":      h.AgentVersion,
 		"hypervisor": fmt.Sprintf("%s %d.%d.%d", h.HypervisorType, v/1e6, v/1e3%1e3, v%1e3),
 	}
+	if h.HypervisorType == "hyperv" { // the number of a build of Windows has five digits
+		described.Versions["hypervisor"] = fmt.Sprintf("hyperv %d.0.%d", v/1e6, v%1e6)
+	}
 	for key, value := range h.Attributes {
 		if name, ok := strings.CutSuffix(key, ".version"); ok {
 			described.Versions[strings.TrimPrefix(name, "driver.")] = value
@@ -74,6 +77,11 @@ func hasOnlySwitches(h *api.Host) bool {
 // reaches reports whether the host is connected to a physical network, as far as the cloud knows.
 func reaches(h *api.Host, physical string) bool {
 	return h.Network == nil || physical == "" || slices.Contains(h.Network.PhysicalNetworks, physical)
+}
+
+// lacks reports whether the host's driver is known not to declare a method. An older server lists none.
+func lacks(h *api.Host, method string) bool {
+	return h.DriverMethods != nil && !slices.Contains(h.DriverMethods, method)
 }
 
 // class is equal for hosts between which guests can move.

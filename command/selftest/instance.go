@@ -1,14 +1,12 @@
 package selftest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
-	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // prepare creates what the guests need before they boot.
@@ -61,7 +59,7 @@ func (g *guest) boot(ctx context.Context) (string, error) {
 	return "the instance is active", g.checkActiveOn(ctx, g.home.Name)
 }
 
-func (g *guest) checkActiveOn(ctx context.Context, host string) error {
+func (g *guest) locate(ctx context.Context) (status, host string, _ error) {
 	var answer struct {
 		Server struct {
 			Status string
@@ -69,8 +67,13 @@ func (g *guest) checkActiveOn(ctx context.Context, host string) error {
 		}
 	}
 	err := g.Compute.get(ctx, "servers/"+g.id, &answer)
-	if err == nil && (answer.Server.Status != "ACTIVE" || answer.Server.Host != host) {
-		return fmt.Errorf("the instance is %s on %s (want ACTIVE on %s)", answer.Server.Status, answer.Server.Host, host)
+	return answer.Server.Status, answer.Server.Host, err
+}
+
+func (g *guest) checkActiveOn(ctx context.Context, wanted string) error {
+	status, host, err := g.locate(ctx)
+	if err == nil && (status != "ACTIVE" || host != wanted) {
+		return fmt.Errorf("the instance is %s on %s (want ACTIVE on %s)", status, host, wanted)
 	}
 	return err
 }
@@ -90,7 +93,7 @@ func (g *guest) checkSnapshot(ctx context.Context) (string, error) {
 		Status string
 		Size   int64
 	}
-	err := wait.Poll(ctx, pauses, func() (bool, error) {
+	err := poll(ctx, pauses, func() (bool, error) {
 		err := g.Images.get(ctx, "images/"+made.ID, &image)
 		return image.Status != "queued" && image.Status != "saving", err
 	})
@@ -104,53 +107,53 @@ func (g *guest) checkSnapshot(ctx context.Context) (string, error) {
 }
 
 // route returns the guest's present host, and the other one.
-func (g *guest) route() (from, to string) {
-	if g.moved {
-		return g.peer.home.Name, g.home.Name
+func (g *guest) route(ctx context.Context) (from, to string, _ error) {
+	status, from, err := g.locate(ctx)
+	switch {
+	case err != nil:
+		return "", "", err
+	case g.peer.status[stepBoot] == Failed:
+		return "", "", skip(g.peer.home.Name + " has not booted an instance")
+	case status != "ACTIVE" && g.status[stepCold] == Failed:
+		return "", "", skip("the cold migration has left the instance " + status)
+	case from == g.home.Name:
+		return from, g.peer.home.Name, g.whyAlone()
 	}
-	return g.home.Name, g.peer.home.Name
+	return from, g.home.Name, nil
 }
 
 // migrate moves the guest to the other host, and checks that it has all that it had before.
 func (g *guest) migrate(ctx context.Context, live bool, move func(to string) error) (string, error) {
-	from, to := g.route()
-	if err := g.whyAlone(); err != nil {
-		return "", err
-	}
-	if g.peer.status[stepBoot] == Failed {
-		return "", skip(to + " has not booted an instance")
-	}
+	from, to, err := g.route(ctx)
 	var before facts
-	var err error
-	if g.whySilent() == nil {
+	if err == nil && g.whySilent() == nil {
 		before, err = g.watch(ctx, func(facts) bool { return true })
 	}
-	if err == nil {
-		err = move(to)
-	}
 	if err != nil {
-		return "", fmt.Errorf("from %s to %s: %w", from, to, err)
+		return "", err
 	}
-	g.moved = !g.moved
-	text := "from " + from + " to " + to
+	route := "from " + from + " to " + to
+	if err := move(to); err != nil {
+		return "", fmt.Errorf("%s: %w", route, err)
+	}
 	if err := g.checkActiveOn(ctx, to); err != nil || before == nil {
-		return text + "; no guest was asked", err
+		return route + "; not checked inside the guest", err
 	}
-	_, ok, err := g.expect(ctx, func(after facts) bool {
-		text = "from " + from + " to " + to + ": the guest " + cmp.Or(g.loss(live, before, after), "has lost nothing")
-		return g.loss(live, before, after) == ""
-	})
-	if err == nil && !ok {
-		err = &failure{text: text, cause: to + " cannot give the guest all that " + from + " did",
-			cure: "run `kilonova host check` on " + to + "; if it passes, report this output as a bug"}
+	after, ok, err := g.expect(ctx, func(after facts) bool { return g.loss(live, before, after) == "" })
+	if err != nil || ok {
+		return route + ": the guest has lost nothing", err
 	}
-	return text, err
+	f := &failure{text: route + ": the guest " + g.loss(live, before, after),
+		cause: to + " cannot give the guest all that " + from + " did",
+		cure:  "run `kilonova operator selftest -host " + to + "`; if only migrations fail, report this output as a bug"}
+	return "", f
 }
 
 // loss says what a guest has lost by a migration, or returns "".
 func (g *guest) loss(live bool, before, after facts) string {
 	// During a cold migration the peer reboots too.
 	hasPeer := live && g.passed(stepPacket) && g.peer.status[stepCold] != Failed
+	hasFloatingIP := g.passed(stepFloatingIP) && g.peer.status[stepFloatingIP] != Failed
 	switch {
 	case live && after["boot"] != before["boot"]:
 		return "has restarted"
@@ -160,7 +163,7 @@ func (g *guest) loss(live bool, before, after facts) string {
 		return "cannot read its volume"
 	case hasPeer && after["packet"] == 0:
 		return "cannot reach its peer"
-	case g.passed(stepFloatingIP) && g.peer.passed(stepFloatingIP) && after["floating"] == 0:
+	case hasFloatingIP && !usesFloatingIP(after):
 		return "has lost its floating IP"
 	}
 	return ""

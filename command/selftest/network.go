@@ -86,6 +86,13 @@ func (p *pair) isPhysical(n network) bool {
 	return n.Physical != "" && reaches(p.guests[0].home, n.Physical) && reaches(p.guests[1].home, n.Physical)
 }
 
+// switchesCarry reports whether hosts that have only virtual switches take ports of a network.
+func (p *pair) switchesCarry(n network) bool {
+	h := p.guests[0].home
+	unfiltered := n.PortSecurity && lacks(h, "UpdateInterface")
+	return p.isPhysical(n) && !unfiltered && (n.Type == "flat" || !IsBareMetal(h))
+}
+
 // chooseNetwork creates a network, unless one is named or the hosts cannot carry it.
 func (p *pair) chooseNetwork(ctx context.Context) (n network, err error) {
 	var found []network
@@ -97,7 +104,7 @@ func (p *pair) chooseNetwork(ctx context.Context) (n network, err error) {
 	case hasOnlySwitches(p.guests[0].home):
 		// A network that is not shared may be a project's private VLAN.
 		found, err = p.findNetworks(ctx, "shared=true")
-		found = slices.DeleteFunc(found, func(n network) bool { return !p.isPhysical(n) })
+		found = slices.DeleteFunc(found, func(n network) bool { return !p.switchesCarry(n) })
 	default:
 		return p.createNetwork(ctx)
 	}

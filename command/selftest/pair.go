@@ -2,7 +2,6 @@ package selftest
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -69,7 +68,7 @@ type pair struct {
 	flavorID string
 	network  network
 	external network // of the floating IPs
-	// noNetwork and noFloatingIP are the results of the steps that lack them.
+	// noNetwork and noFloatingIP say why the guests have none, as a skip or an error.
 	noNetwork, noFloatingIP error
 }
 
@@ -83,11 +82,12 @@ type guest struct {
 	// status has that of each finished step. It changes only between steps, so the peer may read it.
 	status map[string]string
 
-	id         string
-	moved      bool // to the home of the peer
-	port       port
-	groupID    string
-	floatingIP floatingIP
+	id string
+	// largestPacket is the size of the largest one that its peer has answered.
+	largestPacket int
+	port          port
+	groupID       string
+	floatingIP    floatingIP
 }
 
 func newPair(a, b *guest) *pair {
@@ -105,7 +105,7 @@ func (p *pair) run(ctx context.Context) {
 	if err := p.prepare(preparing); err != nil {
 		for _, g := range p.guests {
 			if !g.witness && ctx.Err() == nil {
-				p.report(NewResult(g.home.Name, stepBoot, 0, "", g.explain(ctx, steps[0], err)))
+				p.report(NewResult(g.home.Name, stepBoot, 0, "", g.explain(ctx, steps[0], err, preparing.Err() != nil)))
 			}
 		}
 		return
@@ -135,7 +135,7 @@ func (g *guest) runStep(ctx context.Context, s step) string {
 	if err == nil {
 		text, err = s.run(g, limited)
 	}
-	result := NewResult(g.home.Name, s.name, time.Since(began), text, g.explain(ctx, s, err))
+	result := NewResult(g.home.Name, s.name, time.Since(began), text, g.explain(ctx, s, err, limited.Err() != nil))
 	if g.witness {
 		result.Text = "the peer for " + g.peer.home.Name + ": " + result.Text
 	}
@@ -152,8 +152,7 @@ func (g *guest) witnesses(s step) bool {
 
 func (g *guest) whyNot(s step) error {
 	for _, method := range s.methods {
-		// An older server does not list the methods, and refuses the request instead.
-		if g.home.DriverMethods != nil && !slices.Contains(g.home.DriverMethods, method) {
+		if lacks(g.home, method) {
 			return skip("the driver " + g.home.Driver + " does not declare " + method)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	_ "embed"
-	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -65,7 +64,7 @@ func (g *guest) whyNoProbe() error {
 	case IsFake(g.home):
 		return skip("needs a guest, and the fake driver runs none")
 	case g.APIOnly:
-		return skip("needs a guest, and -api-only asks none")
+		return skip("needs a guest, and -api-only checks none")
 	case IsBareMetal(g.home):
 		return skip("needs the console log, which bare metal lacks")
 	}
@@ -89,7 +88,7 @@ func (g *guest) consoleLog(ctx context.Context) (string, error) {
 
 // watch calls done with the guest's present facts, and then with those of each new round, until it returns true.
 func (g *guest) watch(ctx context.Context, done func(facts) bool) (last facts, _ error) {
-	err := wait.Poll(ctx, wait.Every(time.Second), func() (bool, error) {
+	err := poll(ctx, wait.Every(time.Second), func() (bool, error) {
 		log, err := g.consoleLog(ctx)
 		f := lastFacts(log)
 		if f == nil || (f["boot"] == last["boot"] && f["round"] == last["round"]) {
@@ -98,7 +97,7 @@ func (g *guest) watch(ctx context.Context, done func(facts) bool) (last facts, _
 		last = f
 		return done(f), nil
 	})
-	if errors.Is(err, context.DeadlineExceeded) {
+	if err != nil && ctx.Err() != nil {
 		err = &failure{text: fmt.Sprintf("the guest has not reported within %s", g.Timeout),
 			cause: "the guest hangs, or is very slow",
 			cure:  "read the log of the hypervisor on " + g.home.Name + "; give a slow host a longer -timeout"}
@@ -120,29 +119,30 @@ func (g *guest) expect(ctx context.Context, good func(facts) bool) (_ facts, ok 
 }
 
 func (g *guest) checkConsole(ctx context.Context) (string, error) {
-	log, err := g.consoleLog(ctx)
-	switch {
-	case err != nil:
-		return "", err
-	case g.whyNoProbe() != nil:
-		return fmt.Sprintf("read %d bytes; no guest was asked", len(log)), nil
-	}
-	printed := false
-	err = wait.Poll(ctx, wait.Every(time.Second), func() (bool, error) {
+	printed := 0
+	err := poll(ctx, wait.Every(time.Second), func() (bool, error) {
 		log, err := g.consoleLog(ctx)
-		printed = printed || log != ""
-		return lastFacts(log) != nil, err
+		printed = max(printed, len(log))
+		f := lastFacts(log)
+		if f["lacks_tools"] == 1 {
+			err = &failure{text: "the guest cannot run the test's script", cause: "the image lacks ping, cmp or timeout",
+				cure: "name a distribution's full cloud image with -image"}
+		}
+		return f != nil || g.whyNoProbe() != nil, err
 	})
-	if !errors.Is(err, context.DeadlineExceeded) {
+	switch {
+	case g.whyNoProbe() != nil:
+		return fmt.Sprintf("read %d bytes; not checked inside the guest", printed), err
+	case err == nil || ctx.Err() == nil:
 		return "the guest runs its user data", err
 	}
 	// The log itself stays out of the report: guests print passwords there.
 	f := &failure{text: fmt.Sprintf("the console log is empty after %s", g.Timeout),
 		cause: "the image does not boot on this host, or has no serial console",
 		cure:  "name a Linux cloud image with -image, or use -api-only; give a slow host a longer -timeout"}
-	if printed {
+	if printed > 0 {
 		f.text = fmt.Sprintf("the guest prints, but has not run its user data after %s", g.Timeout)
-		f.cause = "the image has no cloud-init, or does not find its config drive"
+		f.cause = "the image has no cloud-init, or finds neither a config drive nor the metadata service"
 	}
 	return "", f
 }

@@ -9,6 +9,8 @@ state=/var/lib/kilonova-selftest
 
 has() { command -v "$1" >/dev/null; }
 
+lacks_tools() { ! has ping || ! has cmp || ! has timeout; }
+
 answers() { # ADDRESS [SIZE]: whether a packet of that size is answered; its headers take 28 bytes
 	[ -n "$1" ] && ping -c 1 -W 2 -s $((${2:-84} - 28)) "$1" >/dev/null
 }
@@ -54,8 +56,8 @@ largest_packet() {
 		good=$mtu
 	elif ! answers "$peer"; then
 		good=0 bad=0
-	elif [ -f $state/packet ] && ! answers "$peer" $(($(cat $state/packet) + 1)); then
-		good=$(cat $state/packet) bad=0
+	elif known=$(cat $state/packet) && answers "$peer" "$known" && ! answers "$peer" $((known + 1)); then
+		good=$known bad=0 # the search takes long
 	fi
 	while [ $((bad - good)) -gt 1 ]; do
 		size=$(((good + bad) / 2))
@@ -96,6 +98,7 @@ rounds() {
 			fact floating answers "$floating" &
 			fact gateway answers "$gateway" &
 			fact volume volume_has_data
+			fact lacks_tools lacks_tools
 			fact metadata [ -f $state/metadata ]
 			echo "metadata_failures=$(wc -l <$state/metadata-failures)"
 			wait

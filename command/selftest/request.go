@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -50,8 +51,26 @@ func (a API) create(ctx context.Context, path, kind string, fields object, item 
 }
 
 func isOutage(err error) bool {
-	return errors.As(err, new(*net.OpError)) || api.IsStatus(err, http.StatusServiceUnavailable) ||
-		gophercloud.ResponseCodeIs(err, http.StatusServiceUnavailable)
+	statuses := []int{http.StatusServiceUnavailable, http.StatusTooManyRequests}
+	refused, _ := errors.AsType[gophercloud.ErrUnexpectedResponseCode](err)
+	return errors.As(err, new(*net.OpError)) || errors.Is(err, io.EOF) || api.IsStatus(err, statuses...) ||
+		slices.Contains(statuses, refused.Actual)
+}
+
+// outageLimit is enough for an election, or the restart of an agent.
+const outageLimit = time.Minute
+
+// poll is wait.Poll, and goes on during a short outage.
+func poll(ctx context.Context, pauses wait.Backoff, done func() (bool, error)) error {
+	answered := time.Now()
+	return wait.Poll(ctx, pauses, func() (bool, error) {
+		finished, err := done()
+		if isOutage(err) && time.Since(answered) < outageLimit {
+			return false, nil
+		}
+		answered = time.Now()
+		return finished, err
+	})
 }
 
 // operate sends a request about the instance, and waits for the operations that it begins. The status of the
@@ -69,7 +88,7 @@ func (g *guest) operate(ctx context.Context, method, below string, body, answer 
 
 // awaitOperations waits until the instance has operations that are not in before, and these have succeeded.
 func (g *guest) awaitOperations(ctx context.Context, before []api.Operation) error {
-	return wait.Poll(ctx, pauses, func() (bool, error) {
+	return poll(ctx, pauses, func() (bool, error) {
 		begun, err := g.Native.Operations(ctx, api.OperationFilter{InstanceID: g.id})
 		begun = slices.DeleteFunc(begun, func(o api.Operation) bool {
 			return slices.ContainsFunc(before, func(old api.Operation) bool { return old.ID == o.ID })

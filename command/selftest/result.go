@@ -79,35 +79,49 @@ func blocks(abilities ...string) func(api.FailedCheck) bool {
 }
 
 // explain gives the error of a step a cause and a cure, unless it has them.
-func (g *guest) explain(ctx context.Context, s step, err error) error {
+func (g *guest) explain(ctx context.Context, s step, err error, timedOut bool) error {
 	if err == nil || errors.As(err, new(skip)) || errors.As(err, new(*failure)) {
 		return err
 	}
 	f := &failure{text: err.Error(), cause: s.cause, cure: strings.ReplaceAll(s.cure, "HOST", g.home.Name)}
+	undeclared := s.name == stepConsole || g.home.DriverMethods == nil // no driver declares the console log
 	switch {
-	case gophercloud.ResponseCodeIs(err, http.StatusNotImplemented):
+	case undeclared && gophercloud.ResponseCodeIs(err, http.StatusNotImplemented):
 		return skip(f.text)
+	case strings.Contains(f.text, "ImagePropertiesFilter"):
+		f.cause = "the image is for another kind of host"
+		f.cure = "test this host with -host " + g.home.Name + ", and an -image for it"
+		return f
+	case gophercloud.ResponseCodeIs(err, http.StatusUnauthorized), api.IsStatus(err, http.StatusUnauthorized):
+		f.cause = "the token has expired, or the test's project was deleted"
+		f.cure = "run the test again, with a password"
+		return f
 	case gophercloud.ResponseCodeIs(err, http.StatusForbidden):
 		f.cause = "a policy or a quota refuses the request"
 		f.cure = "let the role admin make it; `kilonova policy list` shows the rules"
 		return f
-	case errors.Is(err, context.DeadlineExceeded):
+	case timedOut:
 		f.text = fmt.Sprintf("not done after %s", g.Timeout)
 		f.cure += "; give a slow host a longer -timeout"
 	case isOutage(err):
-		f.cause = "the server is down, or the cluster has no leader"
+		f.cause = "a server or agent does not answer, or the cluster has no leader"
 		f.cure = "see `kilonova operator raft list-peers`, and run the test again"
-		return f
 	}
 	h := g.current(ctx, g.home)
-	if h.Status != "up" || !h.DriverHealthy {
-		f.cause = fmt.Sprintf("%s has failed during the test: %s", h.Name, cmp.Or(h.UnschedulableWhy, h.Status))
+	for _, h := range []*api.Host{h, g.current(ctx, g.peer.home)} {
+		if h.Status != "up" || !h.DriverHealthy {
+			f.cause = fmt.Sprintf("%s has failed during the test: %s", h.Name, cmp.Or(h.UnschedulableWhy, h.Status))
+			f.cure = fmt.Sprintf("see `kilonova host status %s`, and the log of its agent", h.Name)
+			return f
+		}
 	}
 	return f.blame(h, blocks(s.abilities...))
 }
 
 // current reads a host again, or returns it as it is.
 func (t *Test) current(ctx context.Context, h *api.Host) *api.Host {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
 	read, err := t.Native.Host(ctx, h.ID)
 	if err != nil {
 		return h

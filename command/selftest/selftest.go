@@ -52,8 +52,8 @@ type Test struct {
 // pairsAtOnce limits the load, and the addresses that the test takes from an external network.
 const pairsAtOnce = 4
 
-// Run tests the chosen hosts. A host without a partner among them gets one of all. Failed steps are results, and no
-// error.
+// Run tests the chosen hosts. A host without a partner among them borrows one from the list all. A failed step is
+// reported as a result; the only error is that of ctx.
 func (t *Test) Run(ctx context.Context, chosen, all []api.Host) error {
 	var ready []api.Host
 	for _, h := range chosen {
@@ -66,9 +66,7 @@ func (t *Test) Run(ctx context.Context, chosen, all []api.Host) error {
 	number := 0
 	for batch := range slices.Chunk(makePairs(ready, all), pairsAtOnce) {
 		if number > 0 {
-			if err := t.Sweep(ctx); err != nil {
-				return err
-			}
+			_ = t.Sweep(ctx) // the last sweep tries again, and reports what is left
 		}
 		var running sync.WaitGroup
 		for _, p := range batch {

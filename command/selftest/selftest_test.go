@@ -116,6 +116,7 @@ func TestStepsFailWithTheirCause(t *testing.T) {
 	for _, c := range []struct{ step, log, want string }{
 		{stepConsole, "", "does not boot"},
 		{stepConsole, "login:", "no cloud-init"},
+		{stepConsole, line + "lacks_tools=1 end", "lacks ping"},
 		{stepMetadata, line + "metadata=0 metadata_failures=N end", "cannot read its name"},
 		{stepPacket, "KILONOVA-SELFTEST boot=1 round=1 packet=1450 end", "the guest hangs"},
 		{stepSecurityGroup, line + "packet=1450 open=1 end", "a1 does not filter"},
@@ -147,15 +148,30 @@ func TestAMigrationMustLoseNothing(t *testing.T) {
 	t.Parallel()
 	g := scriptedGuest(t, nil)
 	for _, s := range steps {
-		g.status[s.name], g.peer.status[s.name] = Passed, Passed
+		g.status[s.name], g.peer.status[s.name] = Passed, Skipped // a witness
 	}
-	whole := func() facts { return facts{"boot": 2, "volume": 1, "packet": 1450, "floating": 1} }
+	whole := func() facts { return facts{"boot": 2, "volume": 1, "packet": 1450, "floating": 1, "gateway": 1} }
 	require.Empty(t, g.loss(true, whole(), whole()))
 	require.Contains(t, g.loss(false, whole(), whole()), "files")
 	for fact, want := range map[string]string{"boot": "restarted", "volume": "volume", "packet": "peer",
-		"floating": "floating IP"} {
+		"floating": "floating IP", "gateway": "floating IP"} {
 		after := whole()
 		after[fact] = 0
 		require.Contains(t, g.loss(true, whole(), after), want)
+	}
+}
+
+func TestAStepOutlastsAShortOutage(t *testing.T) {
+	t.Parallel()
+	for seconds, want := range map[int]string{20: "^passed", 1000: "^failed.*no leader"} {
+		synctest.Test(t, func(t *testing.T) {
+			g := scriptedGuest(t, func(round int) (string, error) {
+				if round < seconds {
+					return "", gophercloud.ErrUnexpectedResponseCode{Actual: http.StatusServiceUnavailable}
+				}
+				return "KILONOVA-SELFTEST round=1 end", nil
+			})
+			require.Regexp(t, want, runNamed(t, g, stepConsole))
+		})
 	}
 }

@@ -13,10 +13,16 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 )
 
-// vxlanOverhead is what VXLAN over IPv4 adds to a packet, in bytes.
-const vxlanOverhead = 50
+// tunnels are the types of networks that hosts carry in UDP. Only an external Neutron has Geneve.
+var tunnels = map[string]struct {
+	name           string
+	port, overhead int // overhead in bytes, over IPv4
+}{
+	"vxlan":  {"VXLAN", 4789, 50},
+	"geneve": {"Geneve", 6081, 58},
+}
 
-func breaksBridges(c api.FailedCheck) bool { return c.Name == "bridge" || c.Blocks == "networks" }
+func breaksBridges(c api.FailedCheck) bool { return c.Blocks == "networks" }
 
 func (g *guest) whyNoMetadata() error {
 	switch {
@@ -53,22 +59,21 @@ func (g *guest) checkPacket(ctx context.Context) (string, error) {
 		largest = max(largest, f["packet"])
 		return largest == g.network.MTU
 	})
+	g.largestPacket = largest
 	switch {
 	case err != nil || ok:
 		return fmt.Sprintf("%d bytes to %s and back", largest, g.peer.home.Name), err
 	case largest == 0:
 		return "", g.explainNoPacket(ctx)
 	}
-	overhead := 0
-	if g.network.Type == "vxlan" {
-		overhead = vxlanOverhead
-	}
+	overhead := tunnels[g.network.Type].overhead
 	return "", &failure{
 		text: fmt.Sprintf("packets of %d bytes reach the guest on %s, but not those of %d", largest, g.peer.home.Name,
 			g.network.MTU),
 		cause: fmt.Sprintf("the network between the hosts has an MTU of about %d", largest+overhead),
 		cure: fmt.Sprintf("raise the MTU of their interfaces and switches to %d; or set server.network.mtu = %d on "+
-			"all servers, and lower the MTU of existing networks", g.network.MTU+overhead, largest+overhead)}
+			"all servers (Neutron: global_physnet_mtu), and lower the MTU of existing networks",
+			g.network.MTU+overhead, largest+overhead)}
 }
 
 func (g *guest) explainNoPacket(ctx context.Context) error {
@@ -76,14 +81,16 @@ func (g *guest) explainNoPacket(ctx context.Context) error {
 	f := &failure{text: "no packet reaches the guest on " + b.Name,
 		cause: fmt.Sprintf("the network between the hosts does not carry %s networks", g.network.Type),
 		cure:  "check bridge_mappings of both hosts, and the VLANs on their switch ports"}
+	tunnel, isTunnel := tunnels[g.network.Type]
 	switch {
 	case g.status[stepMetadata] == Failed || g.peer.status[stepMetadata] == Failed:
 		f.cause = "a guest has no network even within its host"
 		f.cure = "fix the step metadata first"
-	case g.network.Type == "vxlan":
-		f.cause = fmt.Sprintf("VXLAN (UDP port 4789) is blocked between %s and %s", tunnelEnd(a), tunnelEnd(b))
-		f.cure = "open UDP 4789 in the firewalls of both hosts and between them; if an address is wrong, set " +
-			"client.network.tunnel_address"
+	case isTunnel:
+		f.cause = fmt.Sprintf("%s (UDP port %d) is blocked between %s and %s", tunnel.name, tunnel.port, tunnelEnd(a),
+			tunnelEnd(b))
+		f.cure = fmt.Sprintf("open UDP %d in the firewalls of both hosts and between them; if an address is wrong, "+
+			"set client.network.tunnel_address", tunnel.port)
 	}
 	return f.blame(b, breaksBridges).blame(a, breaksBridges)
 }
@@ -103,7 +110,7 @@ func (g *guest) checkSecurityGroup(ctx context.Context) (string, error) {
 	if !g.network.PortSecurity {
 		return "", skip("the network " + g.network.Name + " has no port security")
 	}
-	if g.status[stepPacket] == Failed {
+	if g.status[stepPacket] == Failed && g.largestPacket == 0 {
 		return "", skip("needs packets between the guests")
 	}
 	rule, err := g.allow(ctx, object{"protocol": "tcp", "port_range_min": probedPort, "port_range_max": probedPort,
@@ -151,13 +158,13 @@ func (g *guest) checkFloatingIP(ctx context.Context) (string, error) {
 	body := object{"floatingip": object{"port_id": g.port.ID}}
 	err = g.Network.Write(ctx, http.MethodPut, "floatingips/"+g.floatingIP.ID, body, nil)
 	if err != nil || g.whySilent() != nil {
-		return g.floatingIP.Address + " is attached; no guest has used it", err
+		return g.floatingIP.Address + " is attached; not checked inside the guest", err
 	}
 	gateway := g.external.gatewayOf(g.floatingIP.Address)
 	if gateway == "" {
 		return "", skip("the network " + g.external.Name + " has no gateway that could answer")
 	}
-	last, ok, err := g.expect(ctx, func(f facts) bool { return f["floating"] == 1 && f["gateway"] == 1 })
+	last, ok, err := g.expect(ctx, usesFloatingIP)
 	if err != nil || ok {
 		return "the gateway " + gateway + " answers " + g.floatingIP.Address, err
 	}
@@ -168,6 +175,8 @@ func (g *guest) checkFloatingIP(ctx context.Context) (string, error) {
 	}
 	return "", f
 }
+
+func usesFloatingIP(f facts) bool { return f["floating"] == 1 && f["gateway"] == 1 }
 
 func (g *guest) explainNoGateway(ctx context.Context) *failure {
 	physical, h := g.external.Physical, g.current(ctx, g.home)
@@ -182,7 +191,9 @@ func (g *guest) explainNoGateway(ctx context.Context) *failure {
 		f.cure = fmt.Sprintf("name a bridge for %s in client.network.bridge_mappings of at least one host, and open "+
 			"UDP 4789 to that host", physical)
 	}
-	return f.blame(h, breaksBridges).blame(h, func(c api.FailedCheck) bool {
+	// A loss on the bridge of a physical network is only a warning of the check.
+	f.blame(h, func(c api.FailedCheck) bool { return c.Name == "bridge" })
+	return f.blame(h, func(c api.FailedCheck) bool {
 		return c.Name == "physical" && (c.Blocks == "ports on "+physical || strings.Contains(c.Text, physical))
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // checkVolume has the guest write to a volume, and read it after a second attach, so that no cache can answer. The
@@ -26,7 +25,7 @@ func (g *guest) checkVolume(ctx context.Context) (string, error) {
 	}
 	err = g.attach(ctx, id, "after a second attach, the guest does not read what it has written")
 	if g.whySilent() != nil {
-		return "attached and detached; no guest has written to it", err
+		return "attached and detached; not checked inside the guest", err
 	}
 	return "written, attached again and read", err
 }
@@ -76,7 +75,7 @@ func (g *guest) attach(ctx context.Context, id, problem string) error {
 }
 
 func (g *guest) awaitVolume(ctx context.Context, id, status string) error {
-	return wait.Poll(ctx, pauses, func() (bool, error) {
+	return poll(ctx, pauses, func() (bool, error) {
 		var answer struct{ Volume struct{ Status string } }
 		err := g.Volume.get(ctx, "volumes/"+id, &answer)
 		if !strings.HasPrefix(answer.Volume.Status, "error") {

@@ -42,7 +42,7 @@ type Config struct {
 	RBD RBD
 	// QemuImg is the path of qemu-img. Default: qemu-img in PATH, or where Windows has QEMU.
 	QemuImg string
-	// ConvertTimeout limits the time for one conversion. Default 30 minutes.
+	// ConvertTimeout limits one run of qemu-img; a conversion gets more for each GiB. Default 30 minutes.
 	ConvertTimeout time.Duration
 	// Attempts is the number of consecutive calls of Fetch without any data after which Get fails.
 	// Default 5.

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
 )
 
@@ -119,7 +120,8 @@ func (c *Cache) convertFile(ctx context.Context, img Image, origin, format, path
 	defer func() { _ = os.Remove(tmp) }() // after a success there is nothing to remove
 	began := time.Now()
 	args := slices.Concat([]string{"convert", "-f", source, "-O", target}, qemuimg.Options[format])
-	if _, err := c.qemuImg(ctx, origin, tmp, args...); err != nil {
+	limit := c.cfg.ConvertTimeout + operation.CopyTime(info.VirtualSize>>30)
+	if _, err := c.qemuImg(ctx, limit, origin, tmp, args...); err != nil {
 		return structs.Errorf(structs.KindOf(err), "cannot convert image %s from %s to %s: %w", img.ID,
 			img.DiskFormat, format, err)
 	}
@@ -162,7 +164,7 @@ func (c *Cache) measure(ctx context.Context, path, source string, virtual int64)
 	if st, err := os.Stat(path); err == nil && source == "raw" { // a confined program sees no holes
 		return onDisk(st)
 	}
-	out, err := c.qemuImg(ctx, path, "", "measure", "--output=json", "-f", source, "-O", "qcow2")
+	out, err := c.qemuImg(ctx, c.cfg.ConvertTimeout, path, "", "measure", "--output=json", "-f", source, "-O", "qcow2")
 	var m struct {
 		Required int64 `json:"required"`
 	}
@@ -175,7 +177,7 @@ func (c *Cache) measure(ctx context.Context, path, source string, virtual int64)
 // info runs "qemu-img info". The format is always passed, because a guess from the content could be
 // manipulated by the image's owner.
 func (c *Cache) info(ctx context.Context, path, format string) (*confine.Info, error) {
-	out, err := c.qemuImg(ctx, path, "", "info", "--output=json", "-f", qemuNames[format])
+	out, err := c.qemuImg(ctx, c.cfg.ConvertTimeout, path, "", "info", "--output=json", "-f", qemuNames[format])
 	if err != nil {
 		return nil, err
 	}
@@ -186,13 +188,13 @@ func (c *Cache) info(ctx context.Context, path, format string) (*confine.Info, e
 	return info, nil
 }
 
-// qemuImg runs a confined qemu-img within ConvertTimeout and returns its output. Kinds of errors:
+// qemuImg runs a confined qemu-img within a time limit and returns its output. Kinds of errors:
 // KindInvalid if qemu-img refuses the image, KindNoCapacity if the disk is full, KindTimeout after the
 // time limit, KindNotSupported if qemu-img is not installed.
-func (c *Cache) qemuImg(ctx context.Context, from, to string, args ...string) ([]byte, error) {
+func (c *Cache) qemuImg(ctx context.Context, limit time.Duration, from, to string, args ...string) ([]byte, error) {
 	tool, advice := qemuimg.Find()
 	tool = cmp.Or(c.cfg.QemuImg, tool)
-	limited, cancel := context.WithTimeout(ctx, c.cfg.ConvertTimeout)
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	cmd := confine.Command(tool, args...)
 	var stdout, stderr bytes.Buffer
@@ -204,8 +206,7 @@ func (c *Cache) qemuImg(ctx context.Context, from, to string, args ...string) ([
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case limited.Err() != nil:
-		return nil, structs.Errorf(structs.KindTimeout, "qemu-img %s took longer than %s", args[0],
-			c.cfg.ConvertTimeout)
+		return nil, structs.Errorf(structs.KindTimeout, "qemu-img %s took longer than %s", args[0], limit)
 	case errors.As(err, new(*exec.Error)):
 		return nil, structs.Errorf(structs.KindNotSupported,
 			"%s was not found: install it (%s) or use images of a format that the driver supports: %w", tool, advice,

@@ -129,6 +129,9 @@ func limitOf(s operation.Step) string {
 	if s.Graceful {
 		text += " and the guest's time"
 	}
+	if s.Copies {
+		text += "+"
+	}
 	return text
 }
 

@@ -157,7 +157,8 @@ func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{l.s}, &instances.OperationCreateRequest{
 			Admin: true, Now: now(), Operation: instances.Operation{ID: structs.OperationID(id), InstanceID: ins.ID,
 				ProjectID: ins.ProjectID, UserID: ins.UserID, RequestID: "req-" + id, Kind: instances.OpEvacuate,
-				Args: instances.OperationArgs{Automatic: true}}})
+				Args: instances.OperationArgs{Automatic: true,
+					DataGiB: operation.DataGiB(r, instances.OpEvacuate, ins, "")}}})
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -350,6 +351,12 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 	numbered bool) *instances.InstanceCreateRequest {
 	now := s.Time()
 	req := &instances.InstanceCreateRequest{Now: now, Slot: model.slot, NoRoom: model.noRoom}
+	dataGiB := operation.DataGiB(s.core.Stale(), instances.OpBuild, model.Instance, "")
+	for _, d := range model.disks {
+		if d.New != nil && d.New.Origin != (volumes.Origin{}) { // the build waits until the volume is filled
+			dataGiB += d.New.SizeGiB
+		}
+	}
 	for i := from; i < from+n; i++ {
 		ins := *model.Instance
 		ins.ID, ins.LaunchIndex = structs.InstanceID(nomadlike.NewClusteredUUID()), int(i)
@@ -363,6 +370,7 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 			ins.Hostname = hostnameOf(ins.Name, ins.ID)
 		}
 		op := newOperation(caller, &ins, instances.OpBuild)
+		op.Args.DataGiB = dataGiB
 		s.setPassword(&op.Args, op.ID, model.password)
 		req.Instances = append(req.Instances, ins)
 		req.Operations = append(req.Operations, op)

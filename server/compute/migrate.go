@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -135,10 +136,11 @@ func (s *Service) LiveMigrate(ctx context.Context, caller policy.Caller, id stru
 
 // MoveRequest returns the request by which the leader begins a migration, its confirmation or a stop in
 // the name of a user. It passes the lock, needs the instance unchanged, and authorizes nothing.
-func MoveRequest(by policy.Caller, ins *instances.Instance, kind instances.OperationKind,
+func MoveRequest(rd state.Reader, by policy.Caller, ins *instances.Instance, kind instances.OperationKind,
 	now structs.Time) *instances.OperationCreateRequest {
 	op := newOperation(by, ins, kind)
 	op.Args.BlockMigration = kind == instances.OpLiveMigrate
+	op.Args.DataGiB = operation.DataGiB(rd, kind, ins, "")
 	return &instances.OperationCreateRequest{Operation: op, Migration: structs.MigrationID(nomadlike.NewUUID()),
 		Admin: true, IfIndex: ins.ModifyIndex, Now: now}
 }

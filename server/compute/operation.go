@@ -267,6 +267,7 @@ func (s *Service) propose(ctx context.Context, caller policy.Caller, req *instan
 	if simulated {
 		proposer = sim
 	}
+	s.setDataSize(req)
 	commit := func() error {
 		req.Admin, req.Now, req.Slot = caller.IsAdmin(), s.Time(), slotOf(ctx)
 		_, err := commands.OperationCreate.Propose(ctx, proposer, req)
@@ -277,6 +278,20 @@ func (s *Service) propose(ctx context.Context, caller policy.Caller, req *instan
 		return commit()
 	}
 	return s.inTurn(ctx, req.Operation.InstanceID, commit)
+}
+
+// setDataSize records how much data an operation copies.
+func (s *Service) setDataSize(req *instances.OperationCreateRequest) {
+	rd, op := s.core.Stale(), &req.Operation
+	ins := instances.GetInstance(rd, op.InstanceID)
+	if ins == nil { // the state machine refuses the request
+		return
+	}
+	image := op.Args.ImageID
+	if req.Rebuild != nil {
+		image = cmp.Or(image, req.Rebuild.ImageID)
+	}
+	op.Args.DataGiB = operation.DataGiB(rd, op.Kind, ins, image)
 }
 
 // setPassword gives an operation a password for the guest.

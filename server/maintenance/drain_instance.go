@@ -174,7 +174,7 @@ func (t *turn) groupMoves(ins *instances.Instance) bool {
 }
 
 func (t *turn) moveInstance(ctx context.Context, p fsm.Proposer, k *task) error {
-	r, it := compute.MoveRequest(t.caller(), k.ins, k.kind, t.now), k.Item
+	r, it := compute.MoveRequest(t.rd, t.caller(), k.ins, k.kind, t.now), k.Item
 	if k.slot != nil {
 		r.Slot = new(k.slot.Ref())
 	}

@@ -113,7 +113,7 @@ func (s *Service) runCycle(ctx context.Context, p fsm.Proposer, by *policy.Calle
 	for i := range r.Record.Moves {
 		if m := &r.Record.Moves[i]; m.Status == moves.MoveProposed && (by != nil || c.Mode == ModeAuto) {
 			ins := instances.GetInstance(c.before, m.InstanceID)
-			op := compute.MoveRequest(actor(by, ins), ins, kindOf(ins), s.compute.Time())
+			op := compute.MoveRequest(c.before, actor(by, ins), ins, kindOf(ins), s.compute.Time())
 			op.Operation.Args.Pin = &instances.Pin{Host: m.To.Host}
 			m.Status, m.OperationID, r.Operations = moves.MoveRunning, op.Operation.ID, append(r.Operations, *op)
 		}
@@ -211,7 +211,7 @@ func (s *Service) followMoves(ctx context.Context, p fsm.Proposer, rd state.Read
 				continue
 			}
 			by := policy.Caller{UserID: op.UserID, ProjectID: op.ProjectID, RequestID: op.RequestID}
-			confirm := compute.MoveRequest(by, ins, instances.OpConfirmResize, s.compute.Time())
+			confirm := compute.MoveRequest(rd, by, ins, instances.OpConfirmResize, s.compute.Time())
 			m.OperationID = confirm.Operation.ID
 			_, err := commands.Rebalance.Propose(ctx, p, &commands.RebalanceRequest{Record: *record,
 				Operations: []instances.OperationCreateRequest{*confirm}})

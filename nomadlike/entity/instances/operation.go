@@ -224,6 +224,8 @@ type OperationArgs struct {
 	Confirm bool `codec:"cfm,omitempty" since:"12"`
 	// BareMetal gives each step the time that such a host needs to write its disk.
 	BareMetal bool `codec:"bm,omitempty" since:"15"`
+	// DataGiB is the size of the image or disks that the operation copies. It extends the deadlines of such steps.
+	DataGiB int64 `codec:"gib,omitempty" since:"16,drop"`
 }
 
 // PriorImage has the fields of an instance that describe its image before a rebuild. It is constant.

@@ -16,9 +16,9 @@ var buildTables = []Table{
 			{Name: instances.StepPlace, On: OnScheduler, Deadline: time.Minute, Retries: 1,
 				Task: instances.TaskScheduling},
 			{Name: instances.StepImage, On: OnHost, Deadline: 15 * time.Minute, Retries: 2, Backoff: 2 * time.Second,
-				Elsewhere: true, Task: instances.TaskBlockDevices},
+				Elsewhere: true, Task: instances.TaskBlockDevices, Copies: true},
 			{Name: instances.StepSpawn, On: OnHost, Undo: instances.StepDestroy, Deadline: 5 * time.Minute, Retries: 1,
-				Backoff: time.Second, Elsewhere: true, Task: instances.TaskSpawning},
+				Backoff: time.Second, Elsewhere: true, Task: instances.TaskSpawning, Copies: true},
 		},
 		Done: func(ins *instances.Instance, _ *instances.Operation, _ instances.Outcome, now structs.Time) {
 			ins.VM, ins.Power, ins.LaunchedAt = instances.VMActive, instances.PowerRunning, now
@@ -70,9 +70,9 @@ var buildTables = []Table{
 			Launched: true},
 		Steps: []Step{
 			{Name: instances.StepImage, On: OnHost, Deadline: 15 * time.Minute, Retries: 2, Backoff: 2 * time.Second,
-				Task: instances.TaskRebuilding},
+				Task: instances.TaskRebuilding, Copies: true},
 			{Name: instances.StepRebuild, On: OnHost, Deadline: 5 * time.Minute, Retries: 1, Backoff: time.Second,
-				Task: instances.TaskRebuildSpawning, Needs: "Rebuild"},
+				Task: instances.TaskRebuildSpawning, Needs: "Rebuild", Copies: true},
 		},
 		Done: func(ins *instances.Instance, op *instances.Operation, _ instances.Outcome, now structs.Time) {
 			ins.VM, ins.Power, ins.LaunchedAt = instances.VMActive, instances.PowerRunning, now

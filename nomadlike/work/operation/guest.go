@@ -14,9 +14,9 @@ var guestTables = []Table{
 		Allow: from(instances.VMActive, instances.VMStopped, instances.VMError),
 		Steps: []Step{
 			{Name: instances.StepImage, On: OnHost, Deadline: 15 * time.Minute, Retries: 2, Backoff: 2 * time.Second,
-				Task: instances.TaskRescuing},
+				Task: instances.TaskRescuing, Copies: true},
 			{Name: instances.StepRescue, On: OnHost, Deadline: 5 * time.Minute, Retries: 1, Backoff: time.Second,
-				Task: instances.TaskRescuing, Needs: "Rescue"},
+				Task: instances.TaskRescuing, Needs: "Rescue", Copies: true},
 		},
 		Done: becomes(instances.VMRescued, instances.PowerRunning),
 		// A failure of the image step leaves the guest unchanged.

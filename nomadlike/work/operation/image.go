@@ -12,9 +12,9 @@ import (
 func snapshot(task instances.TaskState) []Step {
 	return []Step{
 		{Name: instances.StepSnapshot, On: OnHost, Deadline: 20 * time.Minute, Retries: 1, Backoff: time.Second,
-			Task: task, Needs: "Snapshot"},
+			Task: task, Needs: "Snapshot", Copies: true},
 		{Name: instances.StepUpload, On: OnHost, Deadline: time.Hour, Retries: 3, Backoff: 5 * time.Second,
-			Task: instances.TaskImageUploading},
+			Task: instances.TaskImageUploading, Copies: true},
 	}
 }
 

@@ -16,7 +16,8 @@ const bareMetalDeadline = time.Hour
 
 // workOf returns the operation as work for the engine.
 func workOf(op *instances.Operation) steps.Work {
-	w := steps.Work{Table: &noSteps, Progress: &op.Progress, Grace: StopTimeout(op)}
+	w := steps.Work{Table: &noSteps, Progress: &op.Progress, Grace: StopTimeout(op),
+		CopyTime: CopyTime(op.Args.DataGiB)}
 	if t := tableOf(op); t != nil {
 		w.Table = &t.engine
 	}

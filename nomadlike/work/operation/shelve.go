@@ -17,9 +17,9 @@ var shelveTables = []Table{
 			{Name: instances.StepPowerOff, On: OnHost, Deadline: time.Minute, Graceful: true, Retries: 1,
 				Backoff: time.Second, Task: instances.TaskShelving},
 			{Name: instances.StepSnapshot, On: OnHost, Deadline: 20 * time.Minute, Retries: 1, Backoff: time.Second,
-				Task: instances.TaskShelving, Needs: "Snapshot"},
+				Task: instances.TaskShelving, Needs: "Snapshot", Copies: true},
 			{Name: instances.StepUpload, On: OnHost, Deadline: time.Hour, Retries: 3, Backoff: 5 * time.Second,
-				Task: instances.TaskShelvingUploading},
+				Task: instances.TaskShelvingUploading, Copies: true},
 		},
 		Done: func(ins *instances.Instance, op *instances.Operation, _ instances.Outcome, now structs.Time) {
 			ins.VM, ins.Power, ins.ShelvedImageID = instances.VMShelved, instances.PowerShutdown, op.Args.NewImageID
@@ -73,9 +73,9 @@ var shelveTables = []Table{
 			{Name: instances.StepPlace, On: OnScheduler, Deadline: time.Minute, Retries: 1,
 				Task: instances.TaskUnshelving},
 			{Name: instances.StepImage, On: OnHost, Deadline: 15 * time.Minute, Retries: 2, Backoff: 2 * time.Second,
-				Elsewhere: true, Task: instances.TaskUnshelving},
+				Elsewhere: true, Task: instances.TaskUnshelving, Copies: true},
 			{Name: instances.StepSpawn, On: OnHost, Undo: instances.StepDestroy, Deadline: 5 * time.Minute, Retries: 1,
-				Backoff: time.Second, Elsewhere: true, Task: instances.TaskSpawning},
+				Backoff: time.Second, Elsewhere: true, Task: instances.TaskSpawning, Copies: true},
 		},
 		Done: func(ins *instances.Instance, _ *instances.Operation, _ instances.Outcome, _ structs.Time) {
 			ins.VM, ins.Power, ins.ShelvedImageID = instances.VMActive, instances.PowerRunning, ""

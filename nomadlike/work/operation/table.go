@@ -35,7 +35,9 @@ type Step struct {
 	Spare    bool
 	Deadline time.Duration
 	// Graceful extends the deadline by StopTimeout, the time for the guest to shut down by itself.
-	Graceful  bool
+	Graceful bool
+	// Copies marks a step that handles a whole image or disk. Its deadline grows with Args.DataGiB.
+	Copies    bool
 	Retries   int
 	Backoff   time.Duration
 	Elsewhere bool
@@ -56,7 +58,7 @@ type Step struct {
 func (s Step) engine() steps.Step {
 	return steps.Step{Name: s.Name, On: s.On, Undo: s.Undo, Owns: s.Owns, LostOK: s.LostOK, Spare: s.Spare,
 		Deadline: s.Deadline, Graceful: s.Graceful, Retries: s.Retries, Backoff: s.Backoff, Elsewhere: s.Elsewhere,
-		Awaits: s.Awaits}
+		Awaits: s.Awaits, Copies: s.Copies}
 }
 
 // Table defines a kind of operation. Properties of a kind must be fields of its table, so that
@@ -318,7 +320,7 @@ func ImageOf(op *instances.Operation, ins *instances.Instance) structs.ImageID {
 	if op.Args.ImageID != "" {
 		return op.Args.ImageID
 	}
-	if slices.ContainsFunc(Steps(op.Kind), func(s Step) bool { return s.Name == instances.StepImage }) {
+	if fetchesImage(op.Kind) {
 		return ins.ImageID
 	}
 	return ""

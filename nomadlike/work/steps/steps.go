@@ -47,9 +47,10 @@ type Step struct {
 	// Spare lets the work continue after a failure of the step. The host's next reconciliation
 	// cleans up.
 	Spare bool
-	// Deadline limits one attempt. Graceful adds Work.Grace to it.
+	// Deadline limits one attempt. Graceful adds Work.Grace to it, and Copies adds Work.CopyTime.
 	Deadline time.Duration
 	Graceful bool
+	Copies   bool
 	// Retries is the number of further attempts after a retryable failure. The delay before retry n
 	// is n times Backoff.
 	Retries int
@@ -190,6 +191,8 @@ type Work struct {
 	Grace time.Duration
 	// Least replaces the deadlines of steps that are shorter.
 	Least time.Duration
+	// CopyTime is added to the deadline of steps that handle a whole image or disk.
+	CopyTime time.Duration
 }
 
 // Current returns the present step, which is an undoing step if the status is Undoing. It returns
@@ -258,8 +261,13 @@ func (p *Progress) HostOf(on Place) structs.HostID {
 
 // Limit returns the time limit for one attempt at the step.
 func (w Work) Limit(s Step) time.Duration {
+	limit := s.Deadline
 	if s.Graceful {
-		return max(s.Deadline+w.Grace, w.Least)
+		limit += w.Grace
 	}
-	return max(s.Deadline, w.Least)
+	limit = max(limit, w.Least)
+	if s.Copies {
+		limit += w.CopyTime
+	}
+	return limit
 }

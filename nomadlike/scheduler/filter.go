@@ -50,13 +50,13 @@ type liveFilter interface {
 }
 
 // always has the filters that cannot be disabled, in order. They do what Nova's Placement service
-// does.
-var always = []filter{requestedHost{}, availabilityZone{}, avoidHosts{}, moveHosts{}, placementTraits{},
-	placementCapacity{}, networkFilter{}, volumeStoreFilter{}, jobFilter{}}
+// does. computeFilter precedes traits and capacity, of which an unhealthy driver may report none.
+var always = []filter{requestedHost{}, availabilityZone{}, avoidHosts{}, moveHosts{}, computeFilter{},
+	placementTraits{}, placementCapacity{}, networkFilter{}, volumeStoreFilter{}, jobFilter{}}
 
 // known has the filters that can be enabled with ClusterSettings.Filters.
-var known = []filter{allHostsFilter{}, computeFilter{}, computeCapabilitiesFilter{}, imagePropertiesFilter{},
-	sameHostFilter{},
+var known = []filter{allHostsFilter{}, impliedFilter("ComputeFilter"), computeCapabilitiesFilter{},
+	imagePropertiesFilter{}, sameHostFilter{},
 	differentHostFilter{}, simpleCIDRAffinityFilter{}, jsonFilter{}, ioOpsFilter{}, numInstancesFilter{},
 	aggregateInstanceExtraSpecs{}, aggregateImageProperties{}, aggregateMultiTenancy{}, aggregateTypeAffinity{},
 	aggregateIoOps{}, aggregateNumInstances{},
@@ -74,8 +74,7 @@ func (f impliedFilter) name() string { return string(f) }
 
 // enforced has filters that run even if they are not configured, because the plan applier makes the
 // same checks, or because other settings ask for them.
-var enforced = []filter{computeFilter{}, antiAffinityFilter{}, affinityFilter{}, isolatedHostsFilter{},
-	trustedFilter{}}
+var enforced = []filter{antiAffinityFilter{}, affinityFilter{}, isolatedHostsFilter{}, trustedFilter{}}
 
 // enforcedLast is like enforced for the expensive filters, which run after the configured ones.
 var enforcedLast = []filter{pciPassthroughFilter{}, numaTopologyFilter{}}

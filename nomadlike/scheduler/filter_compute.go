@@ -1,6 +1,10 @@
 package scheduler
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+)
 
 // allHostsFilter is Nova's AllHostsFilter. All hosts pass. It can be configured to disable the
 // optional filters.
@@ -18,6 +22,9 @@ func (computeFilter) applies(*query) bool              { return true }
 func (computeFilter) pass(_ *query, h *candidate) bool { return h.up }
 func (computeFilter) why(_ *query, h *candidate) string {
 	_, why := h.host.Schedulable()
+	if why == instances.DriverUnhealthy && h.host.DriverHealth != "" {
+		return why + ": " + h.host.DriverHealth
+	}
 	return why
 }
 

@@ -150,6 +150,10 @@ func TestComputeFilters(t *testing.T) {
 			why: "host-1: host is suspect"},
 		{name: "driver", host: func(h *instances.Host) { h.DriverHealthy = false }, refused: "ComputeFilter",
 			why: "host-1: driver is unhealthy"},
+		{name: "driver that has reported no resources", host: func(h *instances.Host) {
+			h.DriverHealthy, h.DriverHealth = false, "invalid uri"
+			h.Total = instances.Resources{}
+		}, refused: "ComputeFilter", why: "host-1: driver is unhealthy: invalid uri"},
 		{name: "down though no filter asks", host: func(h *instances.Host) { h.Status = instances.HostDown },
 			filters: []string{"AllHostsFilter"},
 			refused: "ComputeFilter", why: "host-1: host is down"},

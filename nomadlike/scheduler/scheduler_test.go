@@ -71,11 +71,10 @@ func TestExplanationOrder(t *testing.T) {
 		hosts = append(hosts, hostNo(i))
 	}
 	hosts[0].Zone, hosts[0].Disabled = "east", true
-	hosts[1].Traits, hosts[1].Disabled = nil, true
-	hosts[2].Disabled, hosts[2].Architectures = true, []string{"aarch64"}
+	hosts[1].Traits, hosts[1].Total = nil, instances.Resources{}
+	hosts[2].Disabled, hosts[2].Traits = true, nil
 	hosts[3].Architectures = []string{"aarch64"}
 	hosts[4].Total = instances.Resources{}
-	hosts[4].Disabled = true
 	w.put(hosts...)
 	r := small(1)
 	r.Zone, r.ExtraSpecs, r.ImageProps = "nova", map[string]string{"trait:COMPUTE_X": "required"}, map[string]string{
@@ -85,10 +84,10 @@ func TestExplanationOrder(t *testing.T) {
 	require.Equal(t, &instances.Explanation{Hosts: 6, Refused: []instances.FilterCount{
 		{Filter: "AvailabilityZone", Count: 1,
 			Example: `host-0: the request is for zone "nova", the host is in "east"`},
+		{Filter: "ComputeFilter", Count: 1, Example: "host-2: host is disabled"},
 		{Filter: "PlacementTraits", Count: 1, Example: "host-1: lacks the required trait COMPUTE_X"},
 		{Filter: "PlacementCapacity", Count: 1, Example: "host-4: needs 1 VCPU, 0 VCPU free; needs 1024 MB, 0 MB " +
 			"free; needs 10 GB of disk, 0 GB of disk free"},
-		{Filter: "ComputeFilter", Count: 1, Example: "host-2: host is disabled"},
 		{Filter: "ImagePropertiesFilter", Count: 1, Example: "host-3: the image wants architecture x86_64, it has " +
 			"aarch64"},
 	}}, p.Explanation)

@@ -167,6 +167,9 @@ func overcommit(amount int64, ratio float64, f fsm.Format) int64 {
 	return math.MinInt64
 }
 
+// DriverUnhealthy is the reason of Schedulable whose cause is in Host.DriverHealth.
+const DriverUnhealthy = "driver is unhealthy"
+
 // Schedulable reports whether the host may take instances, and why not.
 func (h *Host) Schedulable() (ok bool, why string) {
 	switch {
@@ -179,7 +182,7 @@ func (h *Host) Schedulable() (ok bool, why string) {
 	case h.Blocking(AbilityInstances) != nil:
 		return false, h.Blocking(AbilityInstances).Reason()
 	case !h.DriverHealthy:
-		return false, "driver is unhealthy"
+		return false, DriverUnhealthy
 	case h.DriverDisabled:
 		return false, "driver reports " + TraitDisabled + ", for example because its disk is nearly full"
 	}

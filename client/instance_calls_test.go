@@ -79,12 +79,13 @@ func TestConsoleEndpoint(t *testing.T) {
 	w.agent(n)
 	id := w.active(1)[0]
 	ctx := callContext(t)
-	for kind, want := range map[string]instances.ConsoleEndpoint{
-		"vnc": {Host: "127.0.0.1", Port: 6969}, "spice": {Host: "127.0.0.1", Port: 6969, TLSPort: 6970},
-		"serial": {Host: "127.0.0.1", Port: 6969}, "mks": {Host: "127.0.0.1", Port: 6969}} {
+	for _, kind := range []string{"vnc", "spice", "serial", "mks"} {
 		at, err := w.srv.ConsoleEndpoint(ctx, w.instance(id), kind)
 		require.NoError(t, err)
-		require.Equal(t, want, *at, kind)
+		want, err := n.drv.ConsoleEndpoint(ctx, &driver.ConsoleEndpointRequest{InstanceID: string(id),
+			Kind: driver.ConsoleKind(kind)})
+		require.NoError(t, err)
+		require.Equal(t, instances.ConsoleEndpoint{Host: want.Host, Port: want.Port, TLSPort: want.TLSPort}, *at, kind)
 	}
 	_, err := w.srv.ConsoleEndpoint(ctx, w.instance(id), "telepathy")
 	require.True(t, structs.IsKind(err, structs.KindInvalid), "%v", err)

@@ -33,6 +33,7 @@ type Driver struct {
 	fingerprints fanout.Hub[driver.Fingerprint]
 	lease        driver.LeaseTimer
 	observer     Observer
+	consoles     consoleServer
 
 	// mu guards everything below. It is never held while the driver waits for anything but the
 	// journal's write.
@@ -110,6 +111,7 @@ func (d *Driver) Configure(_ context.Context, c *driver.Configuration) error {
 // same state_dir.
 func (d *Driver) Close() error {
 	d.lease.Close()
+	d.consoles.close()
 	d.events.Close()
 	d.fingerprints.Close()
 	d.mu.Lock()

@@ -20,29 +20,6 @@ func (d *Driver) ConsoleOutput(ctx context.Context, req *driver.ConsoleOutputReq
 	return out, err
 }
 
-// ConsoleEndpoint implements driver.Driver. Nothing listens there, as in Nova's fake driver.
-func (d *Driver) ConsoleEndpoint(ctx context.Context,
-	req *driver.ConsoleEndpointRequest) (e *driver.ConsoleEndpoint, err error) {
-	err = d.read(ctx, "console_endpoint", req.InstanceID, func(g *guest) error {
-		switch req.Kind {
-		case driver.ConsoleVNC, driver.ConsoleSPICE, driver.ConsoleSerial, driver.ConsoleRDP, driver.ConsoleMKS:
-		default:
-			return invalid("console kind %q: vnc, spice, serial, mks or rdp is right", req.Kind)
-		}
-		if g.off() {
-			return wrongState(g, "shown on a console")
-		}
-		e = &driver.ConsoleEndpoint{Host: "127.0.0.1", Port: 6969}
-		if req.Kind == driver.ConsoleSPICE {
-			e.TLSPort = 6970
-		} else if req.Kind == driver.ConsoleRDP {
-			e.Preconnection = g.ID
-		}
-		return nil
-	})
-	return e, err
-}
-
 // Diagnostics implements driver.Driver: fixed figures, as many as the guest has processors, disks
 // and interfaces.
 func (d *Driver) Diagnostics(ctx context.Context, ref *driver.InstanceRef) (out *driver.Diagnostics, err error) {

@@ -2,8 +2,11 @@ package fake
 
 import (
 	"bytes"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"testing/synctest"
 
@@ -197,7 +200,12 @@ func TestRescue(t *testing.T) {
 	require.ErrorIs(t, d.SetAdminPassword(ctx, &driver.PasswordRequest{InstanceRef: *op("g", "p")}), driver.ErrInvalid)
 	e, err := d.ConsoleEndpoint(ctx, &driver.ConsoleEndpointRequest{InstanceID: "g", Kind: driver.ConsoleVNC})
 	require.NoError(t, err)
-	require.Equal(t, 6969, e.Port)
+	viewer, err := net.Dial("tcp", net.JoinHostPort(e.Host, strconv.Itoa(e.Port)))
+	require.NoError(t, err)
+	defer viewer.Close()
+	notice, err := io.ReadAll(viewer)
+	require.NoError(t, err)
+	require.Contains(t, string(notice), "only simulates", "the port is the driver's own")
 	_, err = d.HostStats(ctx)
 	require.NoError(t, err)
 	require.NoError(t, d.HostMaintenance(ctx, true))

@@ -35,7 +35,7 @@ export const test = base.extend<Fixtures>({
     const errors: string[] = [];
     context.on("weberror", (error) => errors.push(error.error().stack ?? ""));
     context.on("console", (line) => /Content Security Policy|Trusted/.test(line.text()) && errors.push(line.text()));
-    // The consoles of fake guests lead to a port that is not the test's.
+    // Fake guests have no consoles.
     await context.routeWebSocket(/./, (socket) => socket.close());
     await use(async (user, path = "") => {
       const login = await context.request.post(`${cloud.url}/ui/session`, { data: { user, password: "kilonova" } });
@@ -44,7 +44,6 @@ export const test = base.extend<Fixtures>({
       await expect(page.getByRole("banner").getByRole("status")).toContainText("live");
     });
     expect(errors).toEqual([]);
-    expect(cloud.output).not.toContain(":6969");
   },
 });
 

@@ -44,6 +44,8 @@ type Instance struct {
 	ModifyIndex uint64            `json:"modify_index"`
 	// DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out.
 	DeviceProperties map[string]string `json:"device_properties,omitempty"`
+	// Simulated is set on a host of the fake driver, where no guest runs. Lists leave it out.
+	Simulated bool `json:"simulated,omitempty"`
 }
 
 // Fault is the reason for an instance's error state.

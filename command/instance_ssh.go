@@ -50,6 +50,13 @@ func (c *instanceSSH) run(ctx context.Context, q *request) error {
 	if status := instance.text("status"); !isOneOf(status, "ACTIVE|RESCUE|VERIFY_RESIZE|MIGRATING|REBOOT|HARD_REBOOT") {
 		return fmt.Errorf("the instance is %s (want a running one)", status)
 	}
+	// The address of a simulated guest may be that of a real machine. An error is no obstacle, because a
+	// policy or a proxy may offer only the OpenStack APIs.
+	native, err := q.connection.native.Instance(ctx, instance.text("id"))
+	if err == nil && native.Simulated {
+		return errors.New("the fake driver only simulates this instance, so there is no guest to log in to " +
+			"(want an agent with a hypervisor, such as -driver libvirt)")
+	}
 	address, floating := c.address(instance)
 	if !address.IsValid() {
 		return errors.New("the instance has no address" + pick(c.network == "", "", " on that network"))

@@ -8,11 +8,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 func TestSSH(t *testing.T) {
 	testtool.Need(t, "sh")
-	newNetworkCloud(t)
+	c := newNetworkCloud(t)
+	for h := range instances.Hosts(c.core.Stale()) {
+		h = h.Copy()
+		h.Driver = "libvirt"
+		propose(t, commands.HostRegister, c.core, &instances.HostRegisterRequest{Host: *h, Now: now()})
+	}
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\necho \"$@\"; exit 7\n"), 0o700))
 	t.Setenv("PATH", dir)
@@ -28,4 +35,13 @@ func TestSSH(t *testing.T) {
 	require.Contains(t, run(t, "instance", "ssh", "-user", "root", "a").out, "-l root "+address+"\n")
 	do(t, "instance stop a")
 	require.Contains(t, refused(t, "instance ssh a"), "is SHUTOFF")
+}
+
+func TestSSHRefusesASimulatedGuest(t *testing.T) {
+	c := newNetworkCloud(t)
+	t.Setenv("PATH", t.TempDir()) // no ssh can run
+	c.becomeMember()
+	do(t, "network create -cidr 10.1.0.0/24 web")
+	do(t, "instance run -flavor 1 -image disk a")
+	require.Contains(t, refused(t, "instance ssh a"), "the fake driver only simulates this instance")
 }

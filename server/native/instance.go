@@ -203,6 +203,8 @@ func showInstance(r *httpapi.Request) (any, error) {
 	admin := r.Caller.IsAdmin()
 	v := viewInstance(i, admin).withContext(st, i, admin)
 	v.DeviceProperties = compute.DeviceProperties(i)
+	host := instances.GetHost(st, i.HostID)
+	v.Simulated = host != nil && host.Driver == "fake"
 	return v, nil
 }
 

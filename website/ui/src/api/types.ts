@@ -416,6 +416,8 @@ export interface Host {
   driver: string;
   driver_healthy: boolean;
   driver_health: string;
+  /** the optional ones that it declares */
+  driver_methods: string[];
   failed_checks: FailedCheck[];
   hypervisor_type: string;
   hypervisor_version: number;
@@ -593,6 +595,8 @@ export interface Instance {
   modify_index: number;
   /** DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out. */
   device_properties?: Record<string, string>;
+  /** Simulated is set on a host of the fake driver, where no guest runs. Lists leave it out. */
+  simulated?: boolean;
 }
 
 /** Fault is the reason for an instance's error state. */

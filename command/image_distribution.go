@@ -15,7 +15,7 @@ type distribution struct {
 }
 
 var distributions = []distribution{debian("12", "bookworm"), debian("13", "trixie"), ubuntu("22.04", "jammy"),
-	ubuntu("24.04", "noble"), rocky("9"), rocky("10"), alma("9"), alma("10")}
+	ubuntu("24.04", "noble"), ubuntu("26.04", "resolute"), rocky("9"), rocky("10"), alma("9"), alma("10")}
 
 // debian returns the image "generic". The kernel of "genericcloud" lacks the driver for SATA, and so
 // misses the config drive of a q35 machine.

@@ -234,6 +234,8 @@ func TestImageCreateShortNames(t *testing.T) {
 	require.Contains(t, run(t, "image", "create", "rocky-9").err, rocky+" has the SHA-256")
 	require.Contains(t, run(t, "image", "create", "debian-12").err, "/bookworm/latest/debian-12-generic-amd64.qcow2: "+
 		"the server answered 404")
+	require.Contains(t, run(t, "image", "create", "ubuntu-26.04").err,
+		"/releases/resolute/release/ubuntu-26.04-server-cloudimg-amd64.img")
 	require.Equal(t, ExitUsage, run(t, "image", "create", "a", "a.img", "-mirror", web).code)
 }
 

@@ -51,8 +51,12 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 		if h.cfg.containers() {
 			cure = lines(packaging.KindOf(h.root).Install("libvirt-daemon-driver-lxc", "libvirt-daemon-lxc"), cure)
 		}
-		return []driver.HostCheck{{Name: "libvirt", Text: strings.TrimSuffix(err.Error(), "; "+runHostCheck),
-			Cure: cure, Blocks: driver.AbilityInstances}, disk}, false
+		checks = []driver.HostCheck{{Name: "libvirt", Text: strings.TrimSuffix(err.Error(), "; "+runHostCheck),
+			Cure: cure, Blocks: driver.AbilityInstances}, disk}
+		if check, ok := h.checkArchitecture(); ok { // the operator should know before installing libvirt
+			checks = append(checks, check)
+		}
+		return checks, false
 	}
 	disk, usable := h.checkDisk(ctx, known.owner)
 	if disk.Passed && h.storage.pool != nil && slices.Contains(known.host.MissingProtocols, "rbd") {

@@ -36,7 +36,7 @@ const bootID = "proc/sys/kernel/random/boot_id="
 func kvmHost(t *testing.T, kind VirtType) *host {
 	h := bareHost(&Config{VirtType: kind, StateDir: t.TempDir(), KVMProbeTimeout: Duration(time.Minute)},
 		hclog.NewNullLogger())
-	h.root = machine("dev/kvm", bootID+"1")
+	h.root, h.arch = machine("dev/kvm", bootID+"1"), "amd64"
 	return h
 }
 
@@ -287,4 +287,40 @@ func TestOnlyGuestsWithSecretsNeedTheirDaemon(t *testing.T) {
 	volume := driver.Volume{ID: "v", ISCSI: &driver.ISCSIVolume{User: "u", Password: "p"}}
 	require.Error(t, h.setSecrets(t.Context(), id, "", volume))
 	require.Error(t, h.setSecrets(t.Context(), id, ""), "the secret must be removed")
+}
+
+func TestARM64HostIsToldThatItEmulates(t *testing.T) {
+	t.Parallel()
+	const emulates = "this machine is arm64, and Kilonova uses KVM only on x86-64: every guest is emulated, " +
+		"also one for arm64, which is many times slower"
+	for kind, want := range map[VirtType]driver.HostCheck{
+		VirtAuto: {Text: emulates},
+		VirtQEMU: {Text: emulates, Passed: true},
+		VirtKVM:  {Text: "this machine is arm64, and virt_type kvm needs x86-64", Blocks: driver.AbilityInstances},
+		VirtLXC:  {Text: "this machine is arm64, and virt_type lxc needs x86-64", Blocks: driver.AbilityInstances},
+	} {
+		want.Name = "kvm"
+		h := bareHost(&Config{VirtType: kind, Socket: filepath.Join(shortDir(t), "s")}, hclog.NewNullLogger())
+		h.root, h.arch = machine(), "arm64"
+		_, check := choose(t, h, "")
+		require.Equal(t, want, check)
+		checks, _ := h.checks(t.Context())
+		require.Contains(t, checks, want, "before libvirt is installed")
+	}
+}
+
+func TestGuestfishNeedsAReadableKernel(t *testing.T) {
+	bin := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(bin, "guestfish"), nil, 0o700))
+	t.Setenv("PATH", bin)
+	kernel := &fstest.MapFile{Mode: 0o600}
+	h := &host{root: fstest.MapFS{"boot/vmlinuz-6.1": {Mode: 0o644}, "boot/vmlinuz-6.8": kernel,
+		"etc/kernel/postinst.d/other": {}}}
+	check := h.checkGuestfish()
+	require.False(t, check.Passed)
+	require.Empty(t, check.Blocks, "builds without files still work")
+	require.Contains(t, check.Text, "cannot read /boot/vmlinuz-6.8")
+	require.Regexp(t, `^chmod o\+r /boot/vmlinuz-\*\n.* > /etc/kernel/postinst.d/`, check.Cure)
+	kernel.Mode = 0o644
+	require.True(t, h.checkGuestfish().Passed)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -54,7 +55,8 @@ type host struct {
 	cache string // QEMU's cache mode
 	id    string // see readHostID
 
-	root     fs.FS // the machine's files, for checks
+	root     fs.FS  // the machine's files, for checks
+	arch     string // the machine's, as runtime.GOARCH
 	selinux  selinux.Policy
 	readOnly bool // the host serves Check, and writes nothing
 
@@ -79,7 +81,7 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
 		departures: records(filepath.Join(cfg.StateDir, "departures")),
 		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
-		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1),
+		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1), arch: runtime.GOARCH,
 		attached: attachments{byID: map[string]*container.Attachment{}},
 	}
 }

@@ -3,6 +3,7 @@ package libvirt
 import (
 	"cmp"
 	"context"
+	"io/fs"
 	"os/exec"
 	"path"
 	"slices"
@@ -54,7 +55,25 @@ func (h *host) checkGuestfish() driver.HostCheck {
 			Text: "the program guestfish, which inject_partition needs, is missing",
 			Cure: packaging.KindOf(h.root).Install("guestfish", "libguestfs")}
 	}
+	// guestfish boots one of the host's kernels, as a user without privileges.
+	kernels, _ := fs.Glob(h.root, "boot/vmlinuz-*") // the pattern is valid
+	for _, kernel := range kernels {
+		info, err := fs.Stat(h.root, kernel)
+		if err == nil && info.Mode()&0o004 == 0 {
+			return driver.HostCheck{Name: "injection", Cure: cureKernelMode(h.root), Text: "guestfish cannot read /" +
+				kernel + ", so builds with files may fail, and others may get no injected key or password"}
+		}
+	}
 	return passed("injection", "guestfish is installed")
+}
+
+// cureKernelMode makes the kernels readable, and on Debian and Ubuntu also those that are installed later.
+func cureKernelMode(root fs.FS) string {
+	const chmod, hook = "chmod o+r /boot/vmlinuz-*", "/etc/kernel/postinst.d/kilonova-guestfish"
+	if !exists(root, "etc/kernel/postinst.d") {
+		return chmod
+	}
+	return lines(chmod, `printf '#!/bin/sh\n`+chmod+`\n' > `+hook, "chmod +x "+hook)
 }
 
 // injection is what a new root disk gets.
@@ -98,7 +117,7 @@ func (h *host) injectDisk(ctx context.Context, spec *driver.InstanceSpec) error 
 	if i == nil || h.inherits(spec) {
 		return nil
 	}
-	if check := h.checkGuestfish(); !check.Passed {
+	if check := h.checkGuestfish(); check.Blocks != "" {
 		return driver.Errorf(driver.KindInternal, "%s", check.Text)
 	}
 	for _, f := range i.files {

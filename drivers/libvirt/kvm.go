@@ -33,6 +33,10 @@ const cureEmulation = `printf 'plugin "libvirt" {\n  config {\n    virt_type = "
 // then hangs at its first instruction. So a guest is tried.
 func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 	f.kvmDevice = h.hasKVMDevice()
+	if check, ok := h.checkArchitecture(); ok {
+		f.host.VirtType, f.kvm = string(VirtQEMU), check
+		return nil
+	}
 	if h.cfg.VirtType == VirtQEMU {
 		f.host.VirtType, f.kvm = string(VirtQEMU), passed("kvm", "guests are emulated, as virt_type says")
 		return nil
@@ -78,6 +82,22 @@ func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 		f.nextProbe = time.Now().Add(refreshEvery)
 	}
 	return ctx.Err()
+}
+
+// checkArchitecture returns the check kvm of a machine that is not x86-64, and false on one that is.
+func (h *host) checkArchitecture() (driver.HostCheck, bool) {
+	if h.arch == "amd64" {
+		return driver.HostCheck{}, false
+	}
+	check := driver.HostCheck{Name: "kvm", Passed: h.cfg.VirtType == VirtQEMU}
+	if h.cfg.VirtType == VirtKVM || h.cfg.containers() {
+		check.Text = fmt.Sprintf("this machine is %s, and virt_type %s needs x86-64", h.arch, h.cfg.VirtType)
+		check.Blocks = driver.AbilityInstances
+		return check, true
+	}
+	check.Text = fmt.Sprintf("this machine is %s, and Kilonova uses KVM only on x86-64: every guest is emulated, "+
+		"also one for %[1]s, which is many times slower", h.arch)
+	return check, true
 }
 
 // probePauses are the times between the probes of a host that has /dev/kvm and emulates. The first

@@ -73,6 +73,9 @@ func (d *Driver) CheckMethod(name string) error {
 func (h *host) readContainerFacts(s *session, f *facts) (err error) {
 	f.host.VirtType, f.kvmDevice = domain.LXC, h.hasKVMDevice()
 	f.kvm = passed("kvm", "guests are containers, as virt_type says")
+	if check, ok := h.checkArchitecture(); ok {
+		f.kvm = check
+	}
 	f.owner = containerRoot(domain.FirstID) // stands for all ranges in the checks of directories
 	f.qemuVersion, err = s.ConnectGetVersion()
 	return err

@@ -41,8 +41,9 @@ func newLibvirtDev(t *testing.T) *agent {
 	require.NoError(t, os.WriteFile(conf, fmt.Appendf(nil, "plugin \"libvirt\" {\n config {\n  socket = %q\n  "+
 		"virt_type = \"qemu\"\n spice = true\n }\n}\nserver {\n lease_ttl = \"1m\"\n heartbeat_interval = \"1s\"\n}\n",
 		virt.socket), 0o600))
-	a := &agent{t: t, name: "dev", ip: w.net + ".1", dir: filepath.Join(dir, "d"), virt: virt, space: space,
-		state: filepath.Join(dir, "d", "client"), env: []string{"KILONOVA_GUEST_IMAGE=" + guestImage(t)}}
+	data := filepath.Join(dir, strings.Repeat("d", 120)) // too long for sockets
+	a := &agent{t: t, name: "dev", ip: w.net + ".1", dir: data, virt: virt, space: space,
+		state: filepath.Join(data, "client"), env: []string{"KILONOVA_GUEST_IMAGE=" + guestImage(t)}}
 	require.NoError(t, os.Mkdir(a.dir, 0o700))
 	t.Cleanup(func() { removeMounts(a.state) })
 	a.args = []string{"-dev", "-driver", "libvirt", "-config", conf, "-data-dir", a.dir, "-bind", a.ip, "-name", "dev"}

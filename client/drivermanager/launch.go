@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-plugin/runner"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/socketdir"
 )
 
 // live is a plugin process and this agent's connection to it.
@@ -148,6 +149,11 @@ func launch(ctx context.Context, c *Config) (*live, error) {
 		Name: c.Name, BootID: bootID(), Token: newToken(), Command: c.Command, Program: programStamp(c.Command[0]),
 		LaunchedAt: time.Now().UTC(),
 	}
+	// systemd can give each run of the agent a private /tmp, in which a later one would not find the socket.
+	sockets, err := socketdir.Link(c.StateDir, socketRoom)
+	if err != nil {
+		return nil, fmt.Errorf("start driver plugin %s: %w", c.Name, err)
+	}
 	var s *started
 	client := plugin.NewClient(&plugin.ClientConfig{
 		HandshakeConfig:  driver.Handshake,
@@ -156,9 +162,9 @@ func launch(ctx context.Context, c *Config) (*live, error) {
 		GRPCDialOptions:  driver.DialOptions(r.Token),
 		Logger:           pluginLogger(c),
 		StartTimeout:     c.StartTimeout,
-		UnixSocketConfig: &plugin.UnixSocketConfig{TempDir: socketParent(c)},
+		UnixSocketConfig: &plugin.UnixSocketConfig{TempDir: sockets},
 		RunnerFunc: func(_ hclog.Logger, template *exec.Cmd, dir string) (runner.Runner, error) {
-			r.SocketDir = dir
+			r.SocketDir = filepath.Join(c.StateDir, filepath.Base(dir)) // a link does not outlast a reboot
 			cmd := exec.Command(c.Command[0], c.Command[1:]...)
 			cmd.Env = append(append(template.Env, c.Env...), driver.EnvToken+"="+r.Token)
 			if c.OrphanTimeout > 0 {
@@ -197,19 +203,8 @@ func dial(ctx context.Context, c *Config, client *plugin.Client, s **started) (*
 	return connect(ctx, c, &live{client: client, proc: (*s).proc, record: r, since: r.LaunchedAt})
 }
 
-// maxSocketDir is the maximum length of the directory for sockets. The path of a socket has at most
-// 104 to 108 bytes, depending on the system, and go-plugin adds its own names.
-const maxSocketDir = 60
-
-// socketParent returns the directory in which go-plugin creates the directory of the plugin's
-// socket. It prefers StateDir, because systemd can give each run of the agent a private /tmp, in
-// which a later agent would not find the socket.
-func socketParent(c *Config) string {
-	if len(c.StateDir) <= maxSocketDir {
-		return c.StateDir
-	}
-	return os.TempDir()
-}
+// socketRoom is for the names that go-plugin adds, and for systems whose limit is below that of Linux.
+const socketRoom = 47
 
 // end kills a process and waits until it has exited.
 func end(proc *process) error {

@@ -117,9 +117,6 @@ const defaultDataDir = "/var/lib/kilonova/drivers/libvirt"
 // Duration is a time.Duration, in JSON a string such as "90s".
 type Duration = settings.Duration
 
-// sunPathMax is the longest path of a unix socket on Linux, without the closing zero.
-const sunPathMax = 107
-
 // ParseConfig reads the settings, fills in the defaults and checks every value. Errors are
 // ErrInvalid and name the key.
 func ParseConfig(from *driver.Configuration) (*Config, error) {
@@ -238,11 +235,6 @@ func (c *Config) checkPaths() error {
 		}
 	}
 	c.InstancesDir = filepath.Clean(c.InstancesDir)
-	const anyID = "00000000-0000-4000-8000-000000000000"
-	if path := filepath.Join(c.InstancesDir, anyID, domain.SerialSocket); len(path) > sunPathMax {
-		return invalid("instances_dir %s is too long: console sockets in it would have paths of %d bytes, and %d is "+
-			"the most; choose a shorter one", c.InstancesDir, len(path), sunPathMax)
-	}
 	return nil
 }
 

@@ -3,7 +3,6 @@ package libvirt
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -119,9 +118,8 @@ func TestConfigErrorsNameTheKey(t *testing.T) {
 		`{"shutdown_retry": "-3s"}`:                             {"duration", `"90s"`},
 		`{"vnc": "somewhere"}`:                                  {"vnc", "IP address"},
 		`{"instances_dir": "relative"}`:                         {"instances_dir", "absolute"},
-		`{"instances_dir": "/` + strings.Repeat("x", 70) + `"}`: {"instances_dir", "too long"},
-		`{} {}`: {"more than one"},
-		`[]`:    {"driver configuration"},
+		`{} {}`:                                                 {"more than one"},
+		`[]`:                                                    {"driver configuration"},
 	} {
 		_, err := ParseConfig(&driver.Configuration{Settings: []byte(raw)})
 		require.ErrorIs(t, err, driver.ErrInvalid, raw)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 
 	"libvirt.org/go/libvirtxml"
@@ -67,7 +68,7 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 		return nil, notRunning(g, p)
 	}
 	if h.cfg.containers() && req.Kind == driver.ConsoleSerial {
-		return &driver.ConsoleEndpoint{Socket: g.folder.file(domain.SerialSocket)}, nil
+		return &driver.ConsoleEndpoint{Socket: filepath.Join(g.folder.sockets(), domain.SerialSocket)}, nil
 	}
 	live, err := h.liveXML(ctx, g)
 	if err != nil {

@@ -59,7 +59,7 @@ func (h *host) plan(ctx context.Context, def definition) (*domain.Plan, error) {
 		return nil, err
 	}
 	f := newFolder(h.cfg.InstancesDir, spec.InstanceID)
-	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: &spec, Dir: f.path(),
+	plan := &domain.Plan{Settings: &h.cfg.Settings, Host: platform, Spec: &spec, Dir: f.path(), SocketDir: f.sockets(),
 		PreviousCPU: def.previousCPU, ClearTPM: len(spec.Key) > 0 && h.hasClearTPM(spec.InstanceID),
 		LockedTPM: len(spec.Key) == 0 && h.hasTPMState(spec.InstanceID, true)}
 	if plan.Name, err = h.nameFor(ctx, &spec); err != nil {

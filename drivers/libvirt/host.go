@@ -98,6 +98,9 @@ func newHost(cfg *Config, log hclog.Logger, events *hub.Hub[*driver.Event],
 	if err := os.MkdirAll(cfg.InstancesDir, 0o711); err != nil {
 		return nil, invalid("instances_dir %s cannot be made: %v", cfg.InstancesDir, err)
 	}
+	if err := cfg.linkSockets(); err != nil {
+		return nil, invalid("instances_dir %v", err)
+	}
 	if err := os.MkdirAll(cfg.StateDir, 0o700); err != nil {
 		return nil, invalid("state_dir %s cannot be made: %v", cfg.StateDir, err)
 	}

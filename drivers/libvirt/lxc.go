@@ -157,7 +157,7 @@ func (h *host) attach(ctx context.Context, id string) error {
 		old.Close()
 		delete(h.attached.byID, id)
 	}
-	a, err := container.Attach(*live.ID, live.Devices.Consoles[0].TTY, g.folder.path(), domain.LinksOf(live),
+	a, err := container.Attach(*live.ID, live.Devices.Consoles[0].TTY, g.folder.sockets(), domain.LinksOf(live),
 		h.cfg.maxProcesses())
 	if err == nil {
 		h.attached.byID[id] = a

@@ -37,6 +37,8 @@ type destination struct {
 	Folder   string `json:"folder"`
 	Emulator string `json:"emulator"`
 	VNC      string `json:"vnc"`
+	// Sockets is the path of Folder for sockets. An older driver neither sets it nor passes it back.
+	Sockets string `json:"sockets,omitempty"`
 	// Disks are where the guest's disks will be.
 	Disks map[domain.Role]*domain.Disk `json:"disks"`
 	// Pool is how the destination reaches disks in Ceph, which stay where they are.
@@ -111,6 +113,7 @@ func (d *Driver) CheckMigrateDestination(ctx context.Context,
 		Address: address, Folder: newFolder(h.cfg.InstancesDir, req.InstanceID).path(), Emulator: platform.Emulator,
 		VNC: h.cfg.VNC, Disks: map[domain.Role]*domain.Disk{}, Probe: h.probeFile(req.InstanceID),
 		Secret: rand.Text(), Shares: h.cfg.SharedStorage}
+	dest.Sockets = folder(dest.Folder).sockets()
 	dest.Listen = localIP(strings.Trim(address, "[]"))
 	if req.Spec != nil {
 		dest.Placement = req.Spec.Placement

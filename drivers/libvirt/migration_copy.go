@@ -64,7 +64,7 @@ func (h *host) arrivalXML(g *guest, k *handshake, spec *driver.InstanceSpec) (te
 	if text, err = moved.Marshal(); err != nil {
 		return "", nil, driver.Errorf(driver.KindInternal, "write the domain's XML: %v", err)
 	}
-	return strings.ReplaceAll(text, escaped(g.folder.path()), escaped(k.Dest.Folder)), copied, nil
+	return g.folder.movePaths(text, &k.Dest), copied, nil
 }
 
 // perform returns when libvirtd has moved the guest or has given up.

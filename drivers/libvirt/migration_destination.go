@@ -33,13 +33,16 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 	if g != nil {
 		return alreadyHere(g)
 	}
+	f := newFolder(h.cfg.InstancesDir, req.InstanceID)
+	if k.Dest.Sockets == "" && f.sockets() != f.path() {
+		return conflict("the driver of the source is too old for the long instances_dir of this host; upgrade it")
+	}
 	if err := h.checkCompatible(ctx, &k.Source); err != nil {
 		return err
 	}
 	if err := h.prepareFolder(ctx, req.InstanceRef); err != nil {
 		return err
 	}
-	f := newFolder(h.cfg.InstancesDir, req.InstanceID)
 	err = errors.Join(atomicfile.Write(f.incoming(), nil, 0o600), removeFiles(h.probeFile(req.InstanceID)))
 	if err == nil {
 		err = h.prepareDisks(ctx, req.Spec, &k.Source)

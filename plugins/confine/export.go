@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/kilonova-cloud/kilonova/plugins/socketdir"
 )
 
 // Export calls use with a raw node that has the content of an image. A confined qemu-nbd parses the
@@ -42,7 +44,7 @@ func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string
 	if _, err := exec.LookPath("qemu-nbd"); err != nil {
 		return fmt.Errorf("%w (it comes with qemu-img)", err)
 	}
-	dir, err := os.MkdirTemp("", "kilonova-")
+	dir, err := socketdir.Temp(len("/libguestfsXXXXXX/guestfsd.sock")) // the longest that users of Share add
 	if err != nil {
 		return err
 	}

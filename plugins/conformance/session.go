@@ -20,6 +20,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	driverpb "github.com/kilonova-cloud/kilonova/plugins/driver/proto"
+	"github.com/kilonova-cloud/kilonova/plugins/socketdir"
 )
 
 // tester is what a check may do with a test. The suite's own tests give it a recorder, to see a
@@ -72,7 +73,7 @@ func newSessionFor(t tester, tb testing.TB, h *Harness) *session {
 
 // start serves a new driver and connects to it.
 func (s *session) start() {
-	dir, err := os.MkdirTemp("", "kn") // short: a socket's path has little room
+	dir, err := socketdir.Temp(len("/s"))
 	require.NoError(s, err)
 	service := driver.NewService("conformance", s.h.New, s.h.Logger)
 	server := grpc.NewServer()

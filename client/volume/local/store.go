@@ -33,7 +33,7 @@ type Config struct {
 	Dir string
 	// RunDir has the sockets and the records of processes, and belongs to this store alone. It must
 	// last as long as the processes, and should not share a file system with Dir, which may become
-	// full. Its path has at most 86 bytes, and GuestUser must be able to enter its parents.
+	// full. GuestUser must be able to enter its parents.
 	RunDir string
 	// GuestUser is the user of the guests' QEMU, who alone may connect to their sockets. The default
 	// is libvirt-qemu or qemu if the agent runs as root and such a user exists, else the agent's user.

@@ -25,7 +25,6 @@ import (
 func TestNewRefusesWrongSettings(t *testing.T) {
 	t.Parallel()
 	for message, cfg := range map[string]Config{
-		"want at most 86 bytes":  {RunDir: t.TempDir() + "/" + strings.Repeat("x", 80)},
 		"needs directories":      {},
 		"invalid ports 20-10":    {MinPort: 20, MaxPort: 10},
 		"invalid user of guests": {GuestUser: "no such user"},
@@ -93,7 +92,10 @@ func TestOnlyTheGuestUserReachesTheSocket(t *testing.T) {
 	}
 	uid, err := strconv.Atoi(nobody.Uid)
 	require.NoError(t, err)
-	l := newLab(t, func(c *Config) { c.GuestUser = nobody.Username }, "a")
+	l := newLab(t, func(c *Config) {
+		c.GuestUser = nobody.Username
+		c.RunDir += "/" + strings.Repeat("x", 120) // the guest reaches it through a link
+	}, "a")
 	disk := l.Attach("a").NBD
 	readAs := func(uid int) string {
 		url := "nbd+unix:///" + disk.Export + "?socket=" + disk.Socket

@@ -13,10 +13,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/socketdir"
 )
-
-// maxSocketPath is the longest path of a unix socket on Linux.
-const maxSocketPath = 107
 
 // NeedPrograms returns KindNotSupported unless the daemon and qemu-img are installed.
 func NeedPrograms() error {
@@ -26,18 +24,17 @@ func NeedPrograms() error {
 	return program.Need(qemuimg.Program, "qemu-utils")
 }
 
-// MakeSocketDir creates a directory for SocketPath that guests can enter, and returns its absolute
-// path. A path that is too long for sockets is KindInvalid.
+// MakeSocketDir creates a directory for SocketPath that guests can enter, and returns an absolute
+// path of it that is short enough.
 func MakeSocketDir(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
 	}
-	if excess := len(SocketPath(dir, "")) - maxSocketPath; excess > 0 {
-		return "", structs.Errorf(structs.KindInvalid, "the path %s is too long for sockets (want at most %d bytes)",
-			dir, len(dir)-excess)
+	if err := errors.Join(os.MkdirAll(dir, 0o711), os.Chmod(dir, 0o711)); err != nil {
+		return "", err
 	}
-	return dir, errors.Join(os.MkdirAll(dir, 0o711), os.Chmod(dir, 0o711))
+	return socketdir.Link(dir, len(SocketPath("/", "")))
 }
 
 // SocketPath returns the path of the unix socket with a name. All paths in dir have the same length.

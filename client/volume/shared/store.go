@@ -30,7 +30,7 @@ const (
 // Config configures a Store.
 type Config struct {
 	// RunDir has the sockets and the records of processes, and belongs to this store alone. It must be
-	// on a local file system and last as long as the processes. Its path has at most 86 bytes.
+	// on a local file system and last as long as the processes.
 	RunDir string
 	HostID structs.HostID
 	Logger hclog.Logger

@@ -80,9 +80,9 @@ type Volumes struct {
 	Copies int `hcl:"copies,optional" default:"1" min:"1" max:"3"`
 	// Absolute path for the data of volumes.
 	Dir string `hcl:"dir,optional" unset:"volumes below state_dir"`
-	// Absolute path for the sockets of volumes, at most 86 bytes long, or 76 with shared stores. The
-	// hypervisor's user must be able to enter its parents. Changing it disconnects running guests from
-	// their volumes. AppArmor needs a rule for a path outside /run/kilonova/volumes.
+	// Absolute path for the sockets of volumes. The hypervisor's user must be able to enter its parents.
+	// Changing it disconnects running guests from their volumes. AppArmor needs a rule for a path outside
+	// /run/kilonova/volumes.
 	RunDir string `hcl:"run_dir,optional" unset:"below /run/kilonova/volumes, or below state_dir without root"`
 	// Limit in MiB per second for each rebuild of a copy and each merge of a deleted snapshot.
 	RebuildMiBPerSecond int `hcl:"rebuild_mib_per_second,optional" default:"100" min:"1"`

@@ -19,6 +19,22 @@ var videoModels = map[string]string{
 	"vmvga": "vmware-svga", "none": "",
 }
 
+// Sockets returns the names of all sockets that a domain can have in Plan.SocketDir.
+func Sockets() []string {
+	names := []string{VNCSocket, SPICESocket}
+	for port := range uint(maxSerialPorts) {
+		names = append(names, serialSocket(port))
+	}
+	return names
+}
+
+func serialSocket(port uint) string {
+	if port == 0 {
+		return SerialSocket
+	}
+	return fmt.Sprintf("ttyS%d.sock", port)
+}
+
 // addSerialPorts adds the serial ports and the channel of the guest agent. The log of the first port
 // is appended to, so that the output of earlier runs stays readable.
 func (b *builder) addSerialPorts() {
@@ -27,13 +43,12 @@ func (b *builder) addSerialPorts() {
 	count = cmp.Or(image.number(0, cmp.Or(count, maxSerialPorts)), count, 1)
 	for port := range uint(count) {
 		socket := &libvirtxml.DomainChardevSourceUNIX{Mode: "bind",
-			Path: filepath.Join(b.Dir, fmt.Sprintf("ttyS%d.sock", port))}
+			Path: filepath.Join(b.SocketDir, serialSocket(port))}
 		serial := libvirtxml.DomainSerial{
 			Source: &libvirtxml.DomainChardevSource{UNIX: socket},
 			Target: &libvirtxml.DomainSerialTarget{Port: &port},
 		}
 		if port == 0 {
-			socket.Path = filepath.Join(b.Dir, SerialSocket)
 			serial.Log = &libvirtxml.DomainChardevLog{File: filepath.Join(b.Dir, ConsoleLog), Append: "on"}
 		}
 		b.devices.Serials = append(b.devices.Serials, serial)
@@ -73,7 +88,7 @@ func (b *builder) videoMemoryKiB(model string) uint {
 
 func (b *builder) socketListener(name string) []libvirtxml.DomainGraphicListener {
 	return []libvirtxml.DomainGraphicListener{{
-		Socket: &libvirtxml.DomainGraphicListenerSocket{Socket: filepath.Join(b.Dir, name)},
+		Socket: &libvirtxml.DomainGraphicListenerSocket{Socket: filepath.Join(b.SocketDir, name)},
 	}}
 }
 

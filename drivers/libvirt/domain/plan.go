@@ -34,6 +34,8 @@ type Plan struct {
 	Name     string // of the domain
 	Metadata string // XML for the element metadata
 	Dir      string // of the instance's files
+	// SocketDir is a path of Dir that is short enough for sockets.
+	SocketDir string
 	// Disks are in the order root, ephemeral, swap, ISO, config drive, with a rescue disk first. The
 	// volumes are in Spec.
 	Disks []Disk

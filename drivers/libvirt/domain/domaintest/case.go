@@ -68,7 +68,7 @@ func Host() *domain.Host {
 // Plan returns the plan of a request, with its files in dir. It changes a copy of host.
 func Plan(t testing.TB, request string, host *domain.Host, dir string) *domain.Plan {
 	t.Helper()
-	p := &domain.Plan{Name: "guest", Dir: dir, Settings: &domain.Settings{}, Spec: &driver.InstanceSpec{
+	p := &domain.Plan{Name: "guest", Dir: dir, SocketDir: dir, Settings: &domain.Settings{}, Spec: &driver.InstanceSpec{
 		InstanceRef: driver.InstanceRef{InstanceID: "11111111-2222-4333-8444-555555555555"},
 		Hostname:    "guest", VCPUs: 4, MemoryMiB: 512,
 		ExtraSpecs: map[string]string{}, ImageProperties: map[string]string{},

@@ -1,0 +1,36 @@
+package libvirt
+
+import (
+	"cmp"
+	"path/filepath"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/socketdir"
+)
+
+// socketRoom is the longest path of a socket below instances_dir.
+const socketRoom = len("/00000000-0000-4000-8000-000000000000/" + domain.SerialSocket)
+
+// sockets returns a path of the folder that is short enough for the sockets in it.
+func (f folder) sockets() string {
+	return filepath.Join(socketdir.Path(filepath.Dir(f.path()), socketRoom), filepath.Base(f.path()))
+}
+
+// linkSockets makes the paths of folder.sockets valid until the next reboot.
+func (c *Config) linkSockets() error {
+	_, err := socketdir.Link(c.InstancesDir, socketRoom)
+	return err
+}
+
+// movePaths replaces the paths of a folder's files and sockets in a domain's XML by those on the destination.
+func (f folder) movePaths(text string, to *destination) string {
+	here, there := f.sockets(), cmp.Or(to.Sockets, to.Folder)
+	var pairs []string
+	for _, name := range domain.Sockets() {
+		pairs = append(pairs, escaped(filepath.Join(here, name)), escaped(filepath.Join(there, name)))
+	}
+	// The folder comes last, because its path may also begin those of the sockets.
+	pairs = append(pairs, escaped(f.path()), escaped(to.Folder))
+	return strings.NewReplacer(pairs...).Replace(text)
+}

@@ -1,0 +1,68 @@
+//go:build linux
+
+package libvirt
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Running guests of the releases have their sockets in directories of up to 58 bytes.
+func TestSocketsOfShortDirectoriesKeepTheirPaths(t *testing.T) {
+	t.Parallel()
+	short := newFolder("/"+strings.Repeat("x", 57), uuid.NewString())
+	require.Equal(t, short.path(), short.sockets())
+	long := newFolder("/"+strings.Repeat("x", 58), uuid.NewString())
+	require.NotEqual(t, long.path(), long.sockets())
+	require.Equal(t, "/old/ttyS3.sock /old/disk",
+		long.movePaths(long.sockets()+"/ttyS3.sock "+long.file("disk"), &destination{Folder: "/old"}))
+}
+
+func TestLongInstancesDir(t *testing.T) {
+	t.Parallel()
+	long := filepath.Join(realBed(t).dir, strings.Repeat("x", 120))
+	m := newMove(t, nil, map[string]any{"instances_dir": long})
+	id := m.spec.InstanceID
+	requireConsoles := func(h *testHost) {
+		wantVNC(t, h.Driver, id)
+		serial, err := h.ConsoleEndpoint(t.Context(),
+			&driver.ConsoleEndpointRequest{InstanceID: id, Kind: driver.ConsoleSerial})
+		must(t, err)
+		conn, err := net.Dial("unix", serial.Socket)
+		must(t, err)
+		must(t, conn.Close())
+	}
+	m.prepare()
+
+	fromOlder := *m.req
+	k, err := handshakeOf(m.req)
+	must(t, err)
+	k.Dest.Sockets = ""
+	fromOlder.CheckData = k.answer().Data
+	require.ErrorContains(t, m.to.PrepareMigration(t.Context(), &fromOlder), "too old for the long instances_dir")
+
+	require.Empty(t, result(m.begin()))
+	must(t, m.to.FinishMigration(t.Context(), m.req))
+	requireConsoles(m.to)
+
+	// A reboot empties /run.
+	m.to.stop(m.spec)
+	must(t, os.Remove(filepath.Dir(newFolder(long, id).sockets())))
+	m.to.restart()
+	must(t, m.to.Start(t.Context(), &next(m.spec).InstanceRef))
+	requireConsoles(m.to)
+
+	m.from, m.to = m.to, m.from
+	m.spec.Generation++
+	require.Empty(t, result(m.check().begin()))
+	m.requireArrived()
+	requireConsoles(m.to)
+}

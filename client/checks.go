@@ -3,6 +3,8 @@ package client
 import (
 	"slices"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -29,4 +31,19 @@ func failedChecks(checks []driver.HostCheck) (failed []instances.FailedCheck) {
 		}
 	}
 	return failed
+}
+
+// LogChecks logs the checks that have begun or ceased to fail since the old results.
+func LogChecks(logger hclog.Logger, old, checks []driver.HostCheck) {
+	for _, o := range old {
+		fails := func(c driver.HostCheck) bool { return c.Name == o.Name && !c.Passed }
+		if !o.Passed && !slices.ContainsFunc(checks, fails) {
+			logger.Info("host check passes again", "check", o.Name)
+		}
+	}
+	for _, c := range checks {
+		if !c.Passed && !slices.Contains(old, c) {
+			logger.Warn("host check failed", "check", c.Name, "problem", c.Text, "blocks", c.Blocks, "cure", c.Cure)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -149,8 +150,10 @@ func (h *Host) Fingerprint(fp *driver.Fingerprint) {
 	if h.fingerprint != nil && !h.fingerprint.Healthy && fp.Healthy {
 		h.reconcile = true
 	}
+	old := cmp.Or(h.fingerprint, &driver.Fingerprint{})
 	h.fingerprint, h.register = fp, true
 	h.mu.Unlock()
+	LogChecks(h.c.logger.With("host", h.cfg.Name), old.Checks, fp.Checks)
 	wake(h.kick)
 	wake(h.compare)
 }

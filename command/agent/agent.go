@@ -59,6 +59,7 @@ type agent struct {
 	pool    *rpc.Pool
 	gossip  *gossip.Pool
 	rpcAddr string // advertised RPC address
+	session string // of the client; its hosts register with it
 
 	devRunDir string // of the sockets of a development agent's volumes, or ""
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/client/drivermanager"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
@@ -143,17 +144,7 @@ func (a *agent) startChecks(ctx context.Context, interval time.Duration) {
 // reportChecks logs what has changed since the old results, passes the new ones to the host, and returns
 // them.
 func (a *agent) reportChecks(old, checks []driver.HostCheck) []driver.HostCheck {
-	for _, o := range old {
-		fails := func(c driver.HostCheck) bool { return c.Name == o.Name && !c.Passed }
-		if !o.Passed && !slices.ContainsFunc(checks, fails) {
-			a.logger.Info("host check passes again", "check", o.Name)
-		}
-	}
-	for _, c := range checks {
-		if !c.Passed && !slices.Contains(old, c) {
-			a.logger.Warn("host check failed", "check", c.Name, "problem", c.Text, "blocks", c.Blocks, "cure", c.Cure)
-		}
-	}
+	client.LogChecks(a.logger, old, checks)
 	if a.host != nil {
 		a.host.SetChecks(checks)
 	}

@@ -56,7 +56,8 @@ func (a *agent) newClient() error {
 	if c.CPUMetrics {
 		cfg.Metrics = client.NewCPUMonitor("/proc", "/sys").Measure
 	}
-	a.client = client.New(cfg, uuid.NewString())
+	a.session = uuid.NewString()
+	a.client = client.New(cfg, a.session)
 	name := c.Drivers[0]
 	if a.drivers, err = newDriverSet(a, name); err != nil {
 		return err

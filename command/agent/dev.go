@@ -18,7 +18,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
@@ -72,32 +71,12 @@ func (a *agent) startDev(ctx context.Context) error {
 		return err
 	}
 	if a.client != nil {
-		a.waitForHosts(ctx)
+		if err := a.waitForHosts(running); err != nil {
+			return err
+		}
 	}
 	a.sayReady(clouds, others, a.hasImage(guestImageName))
 	return nil
-}
-
-// waitForHosts waits a short time for the hosts to register, so that the first instance finds them.
-// The agent also starts without them: the log shows why a driver is not ready.
-func (a *agent) waitForHosts(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	sub, _ := a.server.Events().Subscribe(a.server.Stale().Index(), event.Want{Table: "hosts"})
-	for {
-		up := 0
-		for h := range instances.Hosts(a.server.Stale()) {
-			if ok, _ := h.Schedulable(); ok {
-				up++
-			}
-		}
-		if up >= max(1, len(a.hosts)) {
-			return
-		}
-		if _, _, err := sub.Next(ctx); err != nil {
-			return
-		}
-	}
 }
 
 func (a *agent) hasImage(name string) bool {

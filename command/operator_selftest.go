@@ -30,10 +30,10 @@ func init() {
 			name: "operator selftest", usage: "[options]", synopsis: "Prove that guests work on each host",
 			agent: true, output: true, flags: c.flags, run: c.run,
 			check: func() error { return usageIf(c.timeout <= 0, "invalid -timeout %s (want more than 0)", c.timeout) },
-			prose: "Boots a guest on each host, and tries its console log, metadata, a packet of full size to another " +
-				"host, a security group, a floating IP, a volume, a snapshot, and a cold and a live migration. It " +
-				"skips what a driver does not declare. A step that fails prints its likely cause and cure, and the " +
-				"exit code is 1. The output has no secrets. For administrators.\n\n" +
+			prose: "Boots a guest on each host, and tries its console log, metadata, a packet of full size to " +
+				"another host, a security group, a floating IP, a volume, a snapshot, and a cold and a live " +
+				"migration. It skips what a driver does not declare. A step that fails prints its likely cause " +
+				"and cure, and the exit code is 1. The output has no secrets. For administrators.\n\n" +
 				"The test works in a project of its own, which it deletes with all its resources, also after an " +
 				"interrupt. If it is killed, the next run does that.",
 		}

@@ -18,7 +18,8 @@ import (
 )
 
 // chooseImage returns nil if a blank disk will do.
-func (c *operatorSelftest) chooseImage(ctx context.Context, admin *connection, hosts []api.Host) (*images.Image, error) {
+func (c *operatorSelftest) chooseImage(ctx context.Context, admin *connection,
+	hosts []api.Host) (*images.Image, error) {
 	in, err := admin.imageAPI()
 	if err != nil {
 		return nil, err

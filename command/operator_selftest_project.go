@@ -99,7 +99,8 @@ func (t *testProjects) create(ctx context.Context) (*testProject, error) {
 	p := &testProject{testProjects: t, name: testProjectPrefix + strings.ToLower(rand.Text()[:8])}
 	body := object{"project": object{"name": p.name, "description": heartbeatText(), "tags": []string{t.tag}}}
 	var answer record
-	if err := selftest.API(t.identity.call).Write(ctx, http.MethodPost, projectResource.path, body, &answer); err != nil {
+	err := selftest.API(t.identity.call).Write(ctx, http.MethodPost, projectResource.path, body, &answer)
+	if err != nil {
 		return nil, fmt.Errorf("create the test's project: %w", err)
 	}
 	p.id = projectResource.unwrap(answer).text("id")

@@ -62,7 +62,8 @@ func TestSelftestGuestsFindFaults(t *testing.T) {
 		host := f.clients[1]
 		config, err := os.ReadFile(host.args[1])
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(host.args[1], []byte(strings.Replace(string(config), hostBridge, "br-typo", 1)), 0))
+		mistyped := strings.Replace(string(config), hostBridge, "br-typo", 1)
+		require.NoError(t, os.WriteFile(host.args[1], []byte(mistyped), 0o600))
 		require.NoError(t, os.Remove(filepath.Join(host.virt.dir, "address")))
 		host.virt.restart()
 		f.wire.ip("netns", "exec", host.space, "nft",

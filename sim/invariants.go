@@ -71,7 +71,8 @@ func (w *world) verify(i invariant, err error) bool {
 	return err == nil
 }
 
-// It notes orphans in found. They take room on their hosts whether there is any or not, also after their adoption.
+// checkClaims notes orphans in found. They take room on their hosts whether there is any or not,
+// also after their adoption.
 func checkClaims(r state.Reader, found map[structs.InstanceID]structs.HostID) error {
 	scheduled := map[structs.HostID]instances.Resources{}
 	used, placed := map[structs.HostID]instances.Resources{}, map[structs.InstanceID]bool{}

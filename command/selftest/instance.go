@@ -143,10 +143,9 @@ func (g *guest) migrate(ctx context.Context, live bool, move func(to string) err
 	if err != nil || ok {
 		return route + ": the guest has lost nothing", err
 	}
-	f := &failure{text: route + ": the guest " + g.loss(live, before, after),
+	return "", &failure{text: route + ": the guest " + g.loss(live, before, after),
 		cause: to + " cannot give the guest all that " + from + " did",
-		cure:  "run `kilonova operator selftest -host " + to + "`; if only migrations fail, report this output as a bug"}
-	return "", f
+		cure:  "run `kilonova operator selftest -host " + to + "`; if only migrations fail, report a bug"}
 }
 
 // loss says what a guest has lost by a migration, or returns "".

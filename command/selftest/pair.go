@@ -41,7 +41,7 @@ var steps = []step{
 	{name: stepBoot, run: (*guest).boot, abilities: []string{"instances", "networks"},
 		cause: "the host lacks room, or cannot start this image",
 		cure:  "see `kilonova host status HOST`, and the log of its agent"},
-	{name: stepConsole, run: (*guest).checkConsole, cause: "the servers cannot reach the host's agent", cure: checkHost},
+	{name: stepConsole, run: (*guest).checkConsole, cause: "the servers cannot reach the host", cure: checkHost},
 	{name: stepMetadata, run: (*guest).checkMetadata, cause: networkCause, cure: checkHost},
 	{name: stepPacket, run: (*guest).checkPacket, cause: networkCause, cure: checkHost},
 	{name: stepSecurityGroup, run: (*guest).checkSecurityGroup, cause: networkCause, cure: checkHost},

@@ -125,8 +125,9 @@ func (g *guest) checkConsole(ctx context.Context) (string, error) {
 		printed = max(printed, len(log))
 		f := lastFacts(log)
 		if f["lacks_tools"] == 1 {
-			err = &failure{text: "the guest cannot run the test's script", cause: "the image lacks ping, cmp or timeout",
-				cure: "name a distribution's full cloud image with -image"}
+			err = &failure{text: "the guest cannot run the test's script",
+				cause: "the image lacks ping, cmp or timeout",
+				cure:  "name a distribution's full cloud image with -image"}
 		}
 		return f != nil || g.whyNoProbe() != nil, err
 	})

@@ -40,7 +40,9 @@ func (g *guest) checkMetadata(ctx context.Context) (string, error) {
 	if err := cmp.Or(g.whyNoMetadata(), g.whySilent()); err != nil {
 		return "", err
 	}
-	last, err := g.watch(ctx, func(f facts) bool { return f["metadata"] == 1 || f["metadata_failures"] >= settleRounds })
+	last, err := g.watch(ctx, func(f facts) bool {
+		return f["metadata"] == 1 || f["metadata_failures"] >= settleRounds
+	})
 	if err != nil || last["metadata"] == 1 {
 		return "the guest has read its name", err
 	}

@@ -85,8 +85,8 @@ var table = []suite{
 	{
 		name: "guests", estimate: 15 * time.Minute,
 		own: "client/network client/metadata client/console client/configdrive client/runner client/health " +
-			"drivers/libvirt drivers/redfish nomadlike/guestdata server/vpn scripts/guest-image scripts/redfish-medium " +
-			"command/selftest",
+			"drivers/libvirt drivers/redfish nomadlike/guestdata server/vpn scripts/guest-image " +
+			"scripts/redfish-medium command/selftest",
 		setup: []string{build},
 		steps: []step{
 			{name: "e2e", command: e2e, tests: "(Client|Cluster|Consoles|LifeOfA|Fences|WhileA)RealGuest|" +

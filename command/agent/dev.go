@@ -48,6 +48,14 @@ func (a *agent) startDev(ctx context.Context) error {
 	if err := a.fillDev(ctx, r); err != nil {
 		return fmt.Errorf("cannot fill the development cluster: %w", err)
 	}
+	// Before the networks, so that a start that fails leaves no routers on the machine.
+	if a.client != nil {
+		if err := a.waitForHosts(running); err != nil {
+			return err
+		}
+	}
+	ctx, cancel = context.WithTimeout(running, 30*time.Second)
+	defer cancel()
 	// An operator may have lowered a quota, for example, so the agent also starts without them.
 	if err := a.fillNetworks(ctx); err != nil {
 		a.ui.Warn("Cannot create the networks of the development cluster: " + err.Error())
@@ -69,11 +77,6 @@ func (a *agent) startDev(ctx context.Context) error {
 		names...)
 	if err != nil {
 		return err
-	}
-	if a.client != nil {
-		if err := a.waitForHosts(running); err != nil {
-			return err
-		}
 	}
 	a.sayReady(clouds, others, a.hasImage(guestImageName))
 	return nil

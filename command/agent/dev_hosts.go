@@ -56,11 +56,9 @@ func (a *agent) registeredHosts() (hosts []*instances.Host) {
 }
 
 func (a *agent) driverError(h *instances.Host) error {
-	advice := cureOf(h)
-	if advice == "" {
-		advice = fmt.Sprintf("\nCheck its settings in the block plugin %q, and its log %s.", h.Driver,
-			a.drivers.plugin.Status().LogFile)
-	}
+	advice := fmt.Sprintf("\nIts settings are in the block plugin %q, and its log is %s.", h.Driver,
+		a.drivers.plugin.Status().LogFile)
+	advice = cureOf(h) + advice
 	if h.Driver != "fake" {
 		advice += "\nTo simulate guests instead, use -driver fake."
 	}

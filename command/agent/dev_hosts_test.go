@@ -45,7 +45,7 @@ func TestDevelopmentAgentFailsWithADeadDriver(t *testing.T) {
 
 	out, err = startOnce(t, dir, "vcpus = -1", io.Discard)
 	require.Error(t, err)
-	require.Regexp(t, `the driver fake is unhealthy: .*vcpus.*\nCheck its settings .*fake.log`, err.Error())
+	require.Regexp(t, `the driver fake is unhealthy: .*vcpus.*\nIts settings .*fake.log`, err.Error())
 	require.NotContains(t, out, "is ready")
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"os/signal"
 	"slices"
 	"strings"
@@ -69,7 +70,7 @@ func (c *operatorSelftest) flags(set *flag.FlagSet) {
 		"shared one for hosts with virtual switches")
 	set.BoolVar(&c.apiOnly, "api-only", false, "Check only what the API shows, and nothing inside the guests; "+
 		"for images without cloud-init or a shell")
-	set.DurationVar(&c.timeout, "timeout", 15*time.Minute, "Fail a step after this `DURATION`")
+	set.DurationVar(&c.timeout, "timeout", 15*time.Minute, "Fail a step after this `DURATION`, such as 30m")
 }
 
 func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) error {
@@ -88,6 +89,9 @@ func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) erro
 		return err
 	}
 	all, err := admin.native.Hosts(ctx)
+	if api.IsStatus(err, http.StatusForbidden) {
+		return fmt.Errorf("%w (want the login of an administrator)", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -131,7 +135,8 @@ func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) erro
 		s.notef("Cleaning up. After a second interrupt, the next run does that.")
 	}
 	c.add(project.remove(context.WithoutCancel(ctx)))
-	return c.finish(s, err)
+	err = c.finish(s, err)
+	return pick[error](ctx.Err() != nil, exitError(ExitInterrupted), err)
 }
 
 func (c *operatorSelftest) chooseHosts(s *session, all []api.Host) (chosen []api.Host, _ error) {
@@ -155,7 +160,7 @@ func (c *operatorSelftest) chooseHosts(s *session, all []api.Host) (chosen []api
 		}
 	}
 	if !slices.ContainsFunc(chosen, func(h api.Host) bool { return !h.Disabled }) {
-		return nil, errors.New("there is no enabled host to test; `kilonova host status` lists the hosts")
+		return nil, errors.New("none of the hosts to test is enabled; `kilonova host status` lists the hosts")
 	}
 	slices.SortFunc(chosen, func(a, b api.Host) int { return cmp.Compare(a.Name, b.Name) })
 	return chosen, nil
@@ -168,7 +173,8 @@ func prepareSelftest(ctx context.Context, l *login, project *testProject, image 
 	if err != nil {
 		return err
 	}
-	test.Native, test.Sweep = inside.native, project.sweep
+	test.Native = inside.native
+	test.Sweep = func(ctx context.Context) error { return project.sweep(ctx, test.Image.ID) }
 	test.ProjectID, test.Prefix = project.id, project.prefix()
 	for field, r := range map[*selftest.API]*resource{&test.Compute: instanceResource, &test.Images: imageResource,
 		&test.Network: networkResource, &test.Volume: volumeResource} {
@@ -197,12 +203,11 @@ func (c *operatorSelftest) printf(format string, args ...any) {
 func (c *operatorSelftest) begin(server api.Self, image *images.Image, hosts []api.Host) {
 	r := &c.report
 	*r = selftestReport{Version: version.Get().String(), ServerVersion: server.Version, Region: server.Region,
-		Steps: r.Steps}
+		Image: "blank", Steps: r.Steps}
 	if image != nil {
 		r.Image = cmp.Or(image.Name, image.ID)
 	}
-	c.printf("%s\nServer %s, region %s, image %s\n", r.Version, r.ServerVersion, r.Region,
-		printable(cmp.Or(r.Image, "blank")))
+	c.printf("%s\nServer %s, region %s, image %s\n", r.Version, r.ServerVersion, r.Region, printable(r.Image))
 	for _, h := range hosts {
 		host := selftest.Describe(&h)
 		r.Hosts = append(r.Hosts, host)

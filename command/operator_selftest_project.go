@@ -134,7 +134,7 @@ var testQuotas = map[string]object{
 	"compute": {"instances": -1, "cores": -1, "ram": -1},
 	"network": {"network": -1, "subnet": -1, "port": -1, "router": -1, "floatingip": -1, "security_group": -1,
 		"security_group_rule": -1},
-	"volume": {"volumes": -1, "gigabytes": -1},
+	"volume": {"volumes": -1, "gigabytes": -1, "per_volume_gigabytes": -1},
 }
 
 // logIn makes the user an administrator of the project, lifts its quotas, and returns a connection to it.
@@ -163,7 +163,7 @@ func (p *testProject) remove(ctx context.Context) selftest.Result {
 	ctx, cancel := context.WithTimeout(ctx, testCleanupLimit+time.Minute)
 	defer cancel()
 	began := time.Now()
-	err := p.sweep(ctx)
+	err := p.sweep(ctx, "")
 	if err == nil {
 		err = p.admin.resetQuotas(ctx, p.id)
 	}

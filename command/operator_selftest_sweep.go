@@ -16,9 +16,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
-// sweep deletes all that a test can have made. It uses the OpenStack APIs, because the purge of a project does not
-// reach external services.
-func (p *testProject) sweep(ctx context.Context) error {
+// sweep deletes all that a test can have made, except the item with the id keep. It uses the OpenStack APIs, because
+// the purge of a project does not reach external services.
+func (p *testProject) sweep(ctx context.Context, keep string) error {
 	ctx, cancel := context.WithTimeout(ctx, testCleanupLimit)
 	defer cancel()
 	var obstacle error
@@ -28,12 +28,12 @@ func (p *testProject) sweep(ctx context.Context) error {
 		// A resource comes before those that it uses. After an error the others are still tried.
 		for _, r := range []*resource{floatingIPResource, instanceResource, volumeResource, imageResource, portResource,
 			routerResource, networkResource, securityGroupResource, flavorResource} {
-			first = cmp.Or(first, p.sweepAll(ctx, r))
+			first = cmp.Or(first, p.sweepAll(ctx, r, keep))
 		}
 		if ctx.Err() == nil {
 			obstacle = first
 		}
-		if obstacle != nil && time.Since(noted) > time.Minute {
+		if obstacle != nil && time.Since(noted) > 20*time.Second {
 			noted = time.Now()
 			p.session.notef("Still cleaning up: %v", obstacle)
 		}
@@ -43,7 +43,7 @@ func (p *testProject) sweep(ctx context.Context) error {
 }
 
 // sweepAll begins to delete the project's items of a resource. It returns an error unless there were none.
-func (p *testProject) sweepAll(ctx context.Context, r *resource) error {
+func (p *testProject) sweepAll(ctx context.Context, r *resource, keep string) error {
 	in, err := r.api(p.admin)
 	if errors.As(err, new(*gophercloud.ErrEndpointNotFound)) {
 		return nil
@@ -53,6 +53,9 @@ func (p *testProject) sweepAll(ctx context.Context, r *resource) error {
 	}
 	items, err := p.owned(ctx, r, in)
 	for _, item := range items {
+		if item.text("id") == keep {
+			continue
+		}
 		refusal := unlessGone(sweepItem(ctx, r, in, item))
 		// The API makes this group again for each list. It goes with the project.
 		if r != securityGroupResource || item.text("name") != "default" {

@@ -142,12 +142,21 @@ func TestSelftestOfFakeHosts(t *testing.T) {
 	r = f.selftest(1, "-image", "other")
 	require.Equal(t, "the image is for another kind of host", r.step("client-1", "boot").Cause)
 
-	for args, refusal := range map[string]string{"-host client-2": "no enabled host", "-host nowhere": "no host with",
+	for args, refusal := range map[string]string{"-host client-2": "is enabled", "-host nowhere": "no host with",
 		"-image none": "no image with", "-network none": "no network with", "-timeout 0s": "invalid -timeout"} {
 		out, err := f.adminCommand(f.servers[0], strings.Fields("operator selftest "+args)...).CombinedOutput()
 		require.Error(t, err)
 		require.Contains(t, string(out), refusal)
 	}
+}
+
+// The blank image must outlast the first batch of hosts.
+func TestSelftestOfManyHostsWithoutQuota(t *testing.T) {
+	t.Parallel()
+	s := newStock(t, newDev(t, "-driver", "fake", "-hosts", "9"), "kilonova-admin")
+	s.kilonova("api", "PUT", "/volume/v3/os-quota-class-sets/default", "-body",
+		tempFile(t, `{"quota_class_set": {"volumes": 0, "per_volume_gigabytes": 0}}`))
+	require.Contains(t, s.kilonova("operator", "selftest"), "64 passed, 0 failed, 27 skipped.")
 }
 
 func TestSelftestCleansUpAfterSignals(t *testing.T) {

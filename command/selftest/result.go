@@ -92,17 +92,22 @@ func (g *guest) explain(ctx context.Context, s step, err error, timedOut bool) e
 		f.cause = "the image is for another kind of host"
 		f.cure = "test this host with -host " + g.home.Name + ", and an -image for it"
 		return f
-	case gophercloud.ResponseCodeIs(err, http.StatusUnauthorized), api.IsStatus(err, http.StatusUnauthorized):
-		f.cause = "the token has expired, or the test's project was deleted"
-		f.cure = "run the test again, with a password"
+	case gophercloud.ResponseCodeIs(err, http.StatusUnauthorized), api.IsStatus(err, http.StatusUnauthorized),
+		errors.As(err, new(*gophercloud.ErrUnableToReauthenticate)):
+		f.cause = "the token has expired, or another run has taken this one for killed"
+		f.cure = "run the test again"
 		return f
-	case gophercloud.ResponseCodeIs(err, http.StatusForbidden):
+	case gophercloud.ResponseCodeIs(err, http.StatusForbidden),
+		gophercloud.ResponseCodeIs(err, http.StatusRequestEntityTooLarge):
 		f.cause = "a policy or a quota refuses the request"
-		f.cure = "let the role admin make it; `kilonova policy list` shows the rules"
+		f.cure = "raise that default quota, or let the role admin make the request; see `kilonova policy list`"
 		return f
 	case timedOut:
 		f.text = fmt.Sprintf("not done after %s", g.Timeout)
 		f.cure += "; give a slow host a longer -timeout"
+	case errors.Is(err, context.DeadlineExceeded) && !isOutage(err): // of one request, or of the preparation
+		f.cause = "the API is slow"
+		f.cure = "read the logs of the servers, or choose a longer -timeout"
 	case isOutage(err):
 		f.cause = "a server or agent does not answer, or the cluster has no leader"
 		f.cure = "see `kilonova operator raft list-peers`, and run the test again"

@@ -41,7 +41,7 @@ type Test struct {
 	APIOnly bool
 	// Timeout limits each step.
 	Timeout time.Duration
-	// Sweep deletes all resources of the project. Run does not call it after the last hosts.
+	// Sweep deletes all resources of the project but Image. Run does not call it after the last hosts.
 	Sweep func(context.Context) error
 	// Report gets each result. Its calls do not overlap.
 	Report func(Result)

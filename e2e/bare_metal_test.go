@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -26,6 +27,7 @@ type emulatedMachine struct {
 	space, mac, disk, monitor string
 	args                      []string
 	console                   output
+	largeSectors              atomic.Bool // of a SCSI disk, from the next start
 	process                   *os.Process
 	ended                     chan struct{} // nil before the first start
 }
@@ -56,6 +58,9 @@ func newEmulatedMachine(w *wire, number int, device string, args ...string) *emu
 
 func (m *emulatedMachine) Start(cd string) error {
 	args := append([]string{"--net=/run/netns/" + m.space, "qemu-system-x86_64"}, m.args...)
+	if m.largeSectors.Load() {
+		args = append(args, "-global", "scsi-hd.logical_block_size=4096", "-global", "scsi-hd.physical_block_size=4096")
+	}
 	if cd != "" {
 		args = append(args, "-drive", "if=none,id=cd,media=cdrom,format=raw,file="+cd,
 			"-device", "ide-cd,drive=cd,bootindex=1")
@@ -130,8 +135,9 @@ func newMetalRack(t *testing.T, w *wire, dir string) *metalRack {
 		"m2": newEmulatedMachine(w, 2, "scsi-hd", "-device", "virtio-scsi-pci", "-bios", "/usr/share/ovmf/OVMF.fd")}}
 	var machines, caFile string
 	var permissions []string
+	makers := []string{"hpe", "lenovo"}
 	for i, name := range []string{"m1", "m2"} {
-		bmc := testbmc.Start(t, r.machines[name], r.machines[name].mac)
+		bmc := testbmc.Start(t, testbmc.Profiles[makers[i]], r.machines[name], r.machines[name].mac)
 		permissions = append(permissions, filepath.Join(name, "erase-"+bmc.UUID()))
 		caFile = bmc.CAFile // all have the same certificate
 		machines += fmt.Sprintf("%s = { url = %q, address = \"%s.%d/24\", disk_serial = %q }\n", name, bmc.URL, w.net,
@@ -259,8 +265,12 @@ func TestBareMetal(t *testing.T) {
 	r.waitStatus("m1", "SHUTOFF", 2*time.Minute)
 
 	r.openstack("server rebuild --image no-disk m1")
+	r.machines["m2"].largeSectors.Store(true)
+	r.openstack("server rebuild --image m2 m2")
 	r.waitStatus("m1", "ERROR", 10*time.Minute)
 	require.Contains(t, r.openstack("server show -f value -c fault m1"), "the image has no partition table")
+	r.waitStatus("m2", "ERROR", 10*time.Minute)
+	require.Contains(t, r.openstack("server show -f value -c fault m2"), "sectors of 4096 bytes, and the image of 512")
 
 	r.openstack("server delete m1 m2 third") // --wait ends silently at the first server that is in ERROR
 	r.awaitWiped()

@@ -2,6 +2,7 @@ package redfish
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stmcginnis/gofish"
+	"github.com/stmcginnis/gofish/common"
 	schema "github.com/stmcginnis/gofish/redfish"
 
 	"github.com/kilonova-cloud/kilonova/plugins/redirect"
@@ -17,29 +19,48 @@ import (
 
 const (
 	requestTimeout = time.Minute
-	// powerTimeout is how long a machine may take to follow On or ForceOff.
-	powerTimeout = time.Minute
+	// changeTimeout is how long the power or a virtual drive may take to follow a request.
+	changeTimeout = time.Minute
+	taskTimeout   = 5 * time.Minute
 )
 
 // bmc is a connection to the controller of a machine. gofish binds it to one context.
 type bmc struct {
-	ctx    context.Context
-	client *gofish.APIClient
-	system *schema.ComputerSystem // as last read
-	pause  time.Duration          // between two looks at the power
+	ctx     context.Context
+	client  *gofish.APIClient
+	system  *schema.ComputerSystem // as last read
+	details systemDetails          // read with it
+	pause   time.Duration          // between two looks at a change
+}
+
+// systemDetails has the properties of a system that gofish hides.
+type systemDetails struct {
+	Boot         object
+	VirtualMedia common.Link
+	Settings     struct{ SettingsObject common.Link }       `json:"@Redfish.Settings"`
+	Links        struct{ ManagedBy, Managers common.Links } // Huawei has the latter
+}
+
+type manager struct {
+	common.Entity
+	FirmwareVersion string
+	VirtualMedia    common.Link
+	Actions         struct{ Oem map[string]json.RawMessage }
 }
 
 // dial reads the machine's system. It uses basic authentication, because the sessions of a driver
 // that dies would use up the few that a BMC has.
-func dial(ctx context.Context, c *config) (*bmc, error) {
+func dial(ctx context.Context, c *config, pause time.Duration) (*bmc, error) {
+	// Compression changes ETags.
+	transport := &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true, DisableCompression: true}
 	client, err := gofish.ConnectContext(ctx, gofish.ClientConfig{Endpoint: "https://" + c.url.Host,
 		Username: c.machine.Username, Password: c.machine.Password, BasicAuth: true,
 		HTTPClient: &http.Client{Timeout: requestTimeout, CheckRedirect: redirect.Check,
-			Transport: &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true}}})
+			Transport: retrying{transport, 3 * pause}}})
 	if err != nil {
 		return nil, fmt.Errorf("connect to the BMC: %w", err)
 	}
-	b := &bmc{ctx: ctx, client: client, pause: min(time.Second, time.Duration(c.PollInterval))}
+	b := &bmc{ctx: ctx, client: client, pause: pause}
 	if strings.Trim(c.url.Path, "/") != "" {
 		return b, b.read(c.url.Path)
 	}
@@ -51,8 +72,7 @@ func dial(ctx context.Context, c *config) (*bmc, error) {
 		return nil, fmt.Errorf("the BMC has %d systems (want a url with the path of one, for example "+
 			"/redfish/v1/Systems/1)", len(systems))
 	}
-	b.system = systems[0]
-	return b, nil
+	return b, b.note(systems[0])
 }
 
 func (b *bmc) read(path string) error {
@@ -60,94 +80,69 @@ func (b *bmc) read(path string) error {
 	if err != nil {
 		return fmt.Errorf("read the system from the BMC: %w", err)
 	}
-	b.system = system
-	return nil
+	return b.note(system)
+}
+
+func (b *bmc) note(system *schema.ComputerSystem) error {
+	system.DisableEtagMatch(true) // for Reset; see post
+	b.system, b.details = system, systemDetails{}
+	return json.Unmarshal(system.RawData, &b.details)
+}
+
+func (b *bmc) managers() ([]*manager, error) {
+	links := slices.Concat(b.details.Links.ManagedBy, b.details.Links.Managers)
+	managers, err := common.GetObjects[manager](b.client, links.ToStrings())
+	if err != nil {
+		return nil, fmt.Errorf("read the managers: %w", err)
+	}
+	slices.SortFunc(managers, func(a, b *manager) int { return strings.Compare(a.ODataID, b.ODataID) })
+	return managers, nil
+}
+
+// madeBy reports whether the maker of the machine or of its BMC begins with one of the names in lower case.
+func (b *bmc) madeBy(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		return strings.HasPrefix(strings.ToLower(b.system.Manufacturer), name) ||
+			strings.HasPrefix(strings.ToLower(b.client.Service.Vendor), name)
+	})
 }
 
 // isOff is false for a machine between two states.
 func (b *bmc) isOff() bool { return b.system.PowerState == schema.OffPowerState }
 
-var errPowerUnchanged = errors.New("the machine has not changed its power state")
-
-// reset brings the machine into a power state, unless it has it. After limit the error is
-// errPowerUnchanged.
+// reset brings the machine into a power state, unless it has it. After limit the error is errUnchanged.
 func (b *bmc) reset(how schema.ResetType, want schema.PowerState, limit time.Duration) error {
-	if err := b.read(b.system.ODataID); err != nil || b.system.PowerState == want {
+	reached := func() (bool, error) {
+		err := b.read(b.system.ODataID)
+		return b.system.PowerState == want, err
+	}
+	if ok, err := reached(); ok || err != nil {
 		return err
 	}
-	if err := b.system.Reset(how); err != nil {
+	err := b.system.Reset(how)
+	if err == nil {
+		err = b.await(limit, reached)
+	} else if ok, _ := reached(); ok { // the machine was faster, and BMCs refuse a change to the present state
+		return nil
+	}
+	if err != nil {
 		return fmt.Errorf("reset %s: %w", how, err)
 	}
-	for end := time.Now().Add(limit); ; {
-		if err := b.read(b.system.ODataID); err != nil || b.system.PowerState == want {
-			return err
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("reset %s: %w", how, errPowerUnchanged)
-		}
-		select {
-		case <-time.After(b.pause):
-		case <-b.ctx.Done():
-			return b.ctx.Err()
-		}
-	}
+	return nil
 }
 
-func (b *bmc) powerOn() error { return b.reset(schema.OnResetType, schema.OnPowerState, powerTimeout) }
+func (b *bmc) powerOn() error { return b.reset(schema.OnResetType, schema.OnPowerState, changeTimeout) }
 
 // powerOff gives the machine's system the time grace to shut down, and then cuts the power.
 func (b *bmc) powerOff(grace time.Duration) error {
 	known := b.system.SupportedResetTypes // empty if the BMC does not say
 	if grace > 0 && (len(known) == 0 || slices.Contains(known, schema.GracefulShutdownResetType)) {
 		err := b.reset(schema.GracefulShutdownResetType, schema.OffPowerState, grace)
-		if !errors.Is(err, errPowerUnchanged) {
+		if !errors.Is(err, errUnchanged) && statusOf(err) == 0 {
 			return err
 		}
 	}
-	return b.reset(schema.ForceOffResetType, schema.OffPowerState, powerTimeout)
-}
-
-// emptyDrive returns the virtual CD drive, without a medium. Older BMCs have it below the manager.
-func (b *bmc) emptyDrive() (*schema.VirtualMedia, error) {
-	drives, err := b.system.VirtualMedia()
-	if err == nil && len(drives) == 0 {
-		var managers []*schema.Manager
-		if managers, err = b.system.ManagedBy(); err == nil && len(managers) > 0 {
-			drives, err = managers[0].VirtualMedia()
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("list the virtual media: %w", err)
-	}
-	// gofish reads a collection in parallel, and returns it in any order.
-	slices.SortFunc(drives, func(a, b *schema.VirtualMedia) int { return strings.Compare(a.ODataID, b.ODataID) })
-	for _, drive := range drives {
-		if !slices.Contains(drive.MediaTypes, schema.CDMediaType) &&
-			!slices.Contains(drive.MediaTypes, schema.DVDMediaType) {
-			continue
-		}
-		if drive.Inserted {
-			if err := drive.EjectMedia(); err != nil {
-				return nil, fmt.Errorf("eject the medium: %w", err)
-			}
-		}
-		return schema.GetVirtualMedia(b.client, drive.ODataID) // for its new ETag
-	}
-	return nil, errors.New("the BMC has no virtual CD drive; it may need a licence for that")
-}
-
-// setBoot chooses the boot device until further notice. A firmware that restarts during its
-// self-test would forget a choice for one boot, and start the previous user's system.
-func (b *bmc) setBoot(target schema.BootSourceOverrideTarget) error {
-	if err := b.read(b.system.ODataID); err != nil { // for its new ETag
-		return err
-	}
-	err := b.system.SetBoot(schema.Boot{BootSourceOverrideTarget: target,
-		BootSourceOverrideEnabled: schema.ContinuousBootSourceOverrideEnabled})
-	if err != nil {
-		return fmt.Errorf("set the boot device %s: %w", target, err)
-	}
-	return nil
+	return b.reset(schema.ForceOffResetType, schema.OffPowerState, changeTimeout)
 }
 
 // bootMedium starts the machine anew from the medium at url.
@@ -155,26 +150,20 @@ func (b *bmc) bootMedium(url string) error {
 	if err := b.powerOff(0); err != nil {
 		return err
 	}
-	drive, err := b.emptyDrive()
-	if err != nil {
-		return err
-	}
-	if err := drive.InsertMedia(url, true, true); err != nil {
+	if err := b.insertMedium(url); err != nil {
 		return fmt.Errorf("insert the medium: %w", err)
 	}
-	if err := b.setBoot(schema.CdBootSourceOverrideTarget); err != nil {
-		return err
+	if err := b.selectCD(); err != nil {
+		return fmt.Errorf("set the boot device: %w", err)
 	}
 	return b.powerOn()
 }
 
-// park leaves the machine off, without a medium, and set to boot from its disk.
+// park leaves the machine off and without a medium.
 func (b *bmc) park() error {
 	if err := b.powerOff(0); err != nil {
 		return err
 	}
-	if _, err := b.emptyDrive(); err != nil {
-		return err
-	}
-	return b.setBoot(schema.HddBootSourceOverrideTarget)
+	_, err := b.ejectAll()
+	return err
 }

@@ -45,6 +45,13 @@ type machine struct {
 	DiskSerial string `json:"disk_serial"`
 	Address    string `json:"address"`
 	Gateway    string `json:"gateway"`
+
+	// These replace what the BMC says, unless they are 0.
+	CPUs      int   `json:"cpus"`
+	MemoryMiB int64 `json:"memory_mib"`
+	DiskGiB   int64 `json:"disk_gib"`
+	// Disks replaces what the last wipe has found. If the BMC names more, its number counts.
+	Disks int `json:"disks"`
 }
 
 // plainName matches what can be a file's name, and a word in the job file.
@@ -114,6 +121,9 @@ func (c *config) selectMachine() (err error) {
 	}
 	if m.DiskSerial != "" && !plainName.MatchString(m.DiskSerial) {
 		return wrong("disk_serial", "letters, digits, dots, dashes and underscores")
+	}
+	if m.CPUs < 0 || m.MemoryMiB < 0 || m.DiskGiB < 0 || m.Disks < 0 {
+		return wrong("cpus, memory_mib, disk_gib or disks", "positive numbers")
 	}
 	address, err := netip.ParsePrefix(m.Address)
 	if m.Address != "" && err != nil {

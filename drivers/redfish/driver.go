@@ -13,6 +13,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"time"
 	"unicode"
 
 	"github.com/hashicorp/go-hclog"
@@ -40,6 +41,7 @@ type Driver struct {
 	events fanout.Hub[driver.Event]
 	wake   chan struct{} // ends the pause of run
 	locks  fencing.Locks // see lock
+	pause  time.Duration // see bmc.pause
 
 	configuring sync.Mutex // serializes Configure and Close
 	// The first Configure sets these.
@@ -51,15 +53,16 @@ type Driver struct {
 	config    *config
 	record    record
 	changed   chan struct{}
-	hardware  *hardware           // nil until it was read
-	readWith  *config             // the settings with which hardware was read
+	readWith  *config             // the settings with which the record's hardware was read
+	polled    bool                // the first poll has ended
 	problem   string              // of the last poll
 	published *driver.Fingerprint // nil before the end of the first poll
 }
 
 // NewDriver returns the driver of one host, for driver.ServeConfig.
 func (s *Server) NewDriver(logger hclog.Logger) driver.Driver {
-	return &Driver{server: s, logger: logger, wake: make(chan struct{}, 1), changed: make(chan struct{})}
+	return &Driver{server: s, logger: logger, wake: make(chan struct{}, 1), changed: make(chan struct{}),
+		pause: time.Second}
 }
 
 // Configure implements driver.Driver. It also has the inventory read again, and repeats a wipe that
@@ -91,7 +94,7 @@ func (d *Driver) Configure(ctx context.Context, from *driver.Configuration) erro
 	defer d.poke()
 	return d.update(func(r *record) {
 		if r.Stage == stageWipeFailed {
-			*r = record{System: r.System, Stage: stageWiping}
+			r.enter(stageWiping)
 		}
 	})
 }
@@ -145,7 +148,7 @@ func (d *Driver) Fingerprint(ctx context.Context) (<-chan *driver.Fingerprint, e
 
 // publish sends the fingerprint if it has changed. The caller holds d.mu.
 func (d *Driver) publish() {
-	if d.hardware == nil && d.problem == "" {
+	if !d.polled {
 		return
 	}
 	if f := d.fingerprint(); !reflect.DeepEqual(f, d.published) {

@@ -40,11 +40,23 @@ func (a allowed) Configure(ctx context.Context, c *driver.Configuration) error {
 func TestConformance(t *testing.T) {
 	testtool.Slow(t)
 	t.Parallel()
+	for name, profile := range testbmc.Profiles {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runConformance(t, profile)
+		})
+	}
+}
+
+func runConformance(t *testing.T, profile testbmc.Profile) {
 	conformance.Run(t, func(t testing.TB) *conformance.Harness {
-		l := newLab(t)
+		l := newLabOf(t, profile)
+		l.settings["poll_interval"] = "1s"
+		l.set("url", l.bmc.URL+"/redfish/v1/Systems/1")
+		l.set("disk_gib", testbmc.DiskGiB) // the suite wants a whole inventory at once, before any boot
 		return &conformance.Harness{Config: l.json(), OneGuest: true, Timeout: time.Minute,
 			New: func(logger hclog.Logger) driver.Driver {
-				return allowed{new(Server).NewDriver(logger).(*Driver), l}
+				return allowed{newDriver(logger), l}
 			},
 			Spec:           func(testing.TB) *driver.InstanceSpec { return l.spec("a system") },
 			StubbornSpec:   func(testing.TB) *driver.InstanceSpec { return l.spec(stubbornDisk) },
@@ -260,7 +272,7 @@ func TestInvalidSettings(t *testing.T) {
 	l := newLab(t)
 	type values = map[string]any
 	same := values{"url": "https://bmc.example"}
-	machine := func(key, value string) values {
+	machine := func(key string, value any) values {
 		m := values{"url": "https://bmc.example"}
 		m[key] = value
 		return values{"machines": values{"m1": m}}
@@ -274,6 +286,7 @@ func TestInvalidSettings(t *testing.T) {
 		"no machine":           {"machines": values{"m2": values{}}},
 		"than that of m2":      {"machines": values{"m1": same, "m2": same}},
 		"invalid url":          machine("url", "https://root:s3cret@bmc.example"),
+		"positive numbers":     machine("disks", -1),
 		"invalid mac":          machine("mac", "52:54"),
 		"invalid disk_serial":  machine("disk_serial", "a b"),
 		"invalid address":      machine("address", "192.0.2.1"),

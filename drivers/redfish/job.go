@@ -30,7 +30,7 @@ func (d *Driver) run(ctx context.Context) {
 		if problem != "" && problem != d.problem {
 			d.logger.Warn("cannot control the machine", "error", problem)
 		}
-		d.problem = problem
+		d.problem, d.polled = problem, true
 		d.publish()
 		d.mu.Unlock()
 		select {
@@ -50,13 +50,12 @@ func (d *Driver) poke() {
 	}
 }
 
-// connect dials the BMC, and reads the inventory if the settings are new. It refuses another machine
-// than that of the record, whose disks may have anything. The caller holds the lock.
+// connect dials the BMC. It refuses another machine than that of the record, whose disks may have
+// anything. The caller holds the lock.
 func (d *Driver) connect(ctx context.Context) (*bmc, error) {
-	d.mu.Lock()
-	c, system, h, known := d.config, d.record.System, d.hardware, d.readWith == d.config
-	d.mu.Unlock()
-	b, err := dial(ctx, c)
+	r, _ := d.current()
+	system := r.System
+	b, err := dial(ctx, d.settings(), d.pause)
 	if err != nil {
 		return nil, err
 	}
@@ -67,19 +66,10 @@ func (d *Driver) connect(ctx context.Context) (*bmc, error) {
 		return nil, fmt.Errorf("the BMC has the system %q instead of %s; if the machine was replaced, remove %s "+
 			"and restart the agent", b.system.UUID, system, d.recordPath())
 	}
-	if !known || h.system != b.system.UUID {
-		h, err := b.hardware(c.machine)
-		if err != nil {
-			return nil, err
-		}
-		d.mu.Lock()
-		d.hardware, d.readWith = h, c
-		d.mu.Unlock()
-	}
 	return b, nil
 }
 
-// poll takes the machine's next step. refusals counts the failed boots of the present job.
+// poll takes the machine's next step, and returns what makes the host unhealthy.
 func (d *Driver) poll(ctx context.Context, refusals *int) error {
 	unlock, err := d.lock(ctx)
 	if err != nil {
@@ -90,18 +80,28 @@ func (d *Driver) poll(ctx context.Context, refusals *int) error {
 	if err != nil {
 		return err
 	}
+	incomplete := d.survey(b) // no step waits for the inventory, which may need a wipe's boot
+	return cmp.Or(d.step(b, refusals), incomplete)
+}
+
+// step does what the record asks for. refusals counts the failed boots of the present job.
+func (d *Driver) step(b *bmc, refusals *int) (err error) {
 	r, _ := d.current()
 	switch {
 	case r.Stage == stageUnknown:
 		return d.enroll(b)
 	case r.Stage == stageActive:
 		return d.observe(b, r.Guest)
+	case r.Stage == stageAvailable && r.Wiped.Disks == 0 && d.hardware().DiskGiB == 0 && b.isOff():
+		return d.repeatWipe(0) // an earlier release has kept no inventory, and the BMC needs a boot to name it
 	case r.Stage != stageWiping && r.Stage != stageDeploying:
 		return nil
+	case r.Stage == stageWiping && r.Job.Result == resultOK && !r.Job.Checked:
+		return d.checkWipe(b, r)
 	case r.Job.Result != "":
 		return d.finish(b, r.Job.Result)
 	case r.Job.Deadline.IsZero():
-		if err = d.boot(b); err != nil && ctx.Err() == nil {
+		if err = d.boot(b); err != nil && b.ctx.Err() == nil {
 			if *refusals++; *refusals < maxBoots {
 				return err
 			}
@@ -135,7 +135,7 @@ func (d *Driver) enroll(b *bmc) error {
 		return err
 	}
 	defer d.poke()
-	return d.update(func(r *record) { *r = record{System: system, Stage: stageWiping} })
+	return d.update(func(r *record) { r.System, r.Stage = system, stageWiping })
 }
 
 // observe notes that a guest was switched on or off by others.
@@ -161,7 +161,18 @@ func (d *Driver) boot(b *bmc) error {
 	if err != nil {
 		return err
 	}
-	if err := d.update(func(r *record) { r.Job = job{Token: token, Slot: slot, Image: r.Job.Image} }); err != nil {
+	h := d.hardware()
+	if h.mac() == "" {
+		return h.check(c.machine)
+	}
+	err = d.update(func(r *record) {
+		disks := cmp.Or(c.machine.Disks, r.Wiped.Disks)
+		if r.Stage == stageDeploying {
+			disks = cmp.Or(disks, h.Disks)
+		}
+		r.Job = job{Token: token, Slot: slot, Image: r.Job.Image, Disks: max(1, disks, r.Job.Disks)}
+	})
+	if err != nil {
 		return err
 	}
 	if err := b.bootMedium(jobURL(c, token) + "/" + mediumFile); err != nil {

@@ -109,12 +109,10 @@ func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*drive
 
 // deploy gives the machine to an instance, and notes the job. The caller holds the lock.
 func (d *Driver) deploy(ctx context.Context, spec *driver.InstanceSpec) error {
-	if err := d.control(ctx, func(*bmc) error { return nil }); err != nil { // for the inventory
+	if err := d.control(ctx, d.survey); err != nil {
 		return err
 	}
-	d.mu.Lock()
-	h := d.hardware
-	d.mu.Unlock()
+	h := d.hardware()
 	if err := h.admit(spec); err != nil {
 		return err
 	}
@@ -132,20 +130,21 @@ func (d *Driver) deploy(ctx context.Context, spec *driver.InstanceSpec) error {
 	g := guest{InstanceID: spec.InstanceID, OperationID: spec.OperationID, Generation: spec.Generation,
 		VCPUs: spec.VCPUs, MemoryMiB: spec.MemoryMiB}
 	for _, nic := range spec.Interfaces {
-		g.PortID, g.MAC = nic.ID, h.mac
+		g.PortID, g.MAC = nic.ID, h.mac()
 	}
 	defer d.poke()
 	return d.update(func(r *record) {
-		*r = record{System: r.System, Stage: stageDeploying, Guest: g, Job: job{Image: spec.Image.Path}}
+		r.enter(stageDeploying)
+		r.Guest, r.Job = g, job{Image: spec.Image.Path}
 	})
 }
 
 // admit refuses what the machine cannot be.
-func (h *hardware) admit(spec *driver.InstanceSpec) error {
+func (h hardware) admit(spec *driver.InstanceSpec) error {
 	refuse := func(what string) error {
 		return driver.Errorf(driver.KindInvalid, "bare metal does not support %s", what)
 	}
-	switch inv := h.inventory; {
+	switch inv := h.inventory(); {
 	case spec.Image == nil || spec.Kernel != nil || spec.Image.DiskFormat == "iso":
 		return refuse("other images than those of a whole disk")
 	case spec.EphemeralGiB > 0 || spec.SwapMiB > 0:
@@ -162,9 +161,9 @@ func (h *hardware) admit(spec *driver.InstanceSpec) error {
 		switch port := nic.SwitchPort; {
 		case port.VLAN != 0 || !strings.EqualFold(port.Switch, uplink):
 			return refuse("other networks than the flat one that bridge_mappings maps to " + uplink)
-		case canonicalMAC(nic.MAC) != h.mac:
+		case canonicalMAC(nic.MAC) != h.mac():
 			return driver.Errorf(driver.KindConflict, "port %s has the MAC address %s, and the machine %s: another "+
-				"port of the network may have that", nic.ID, nic.MAC, h.mac)
+				"port of the network may have that", nic.ID, nic.MAC, h.mac())
 		}
 	}
 	return nil
@@ -208,7 +207,7 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 			return d.update(func(r *record) { r.Guest.Hidden = true })
 		}
 		defer d.poke()
-		return errors.Join(d.update(func(r *record) { *r = record{System: r.System, Stage: stageWiping} }),
+		return errors.Join(d.update(func(r *record) { r.enter(stageWiping) }),
 			os.RemoveAll(d.drivePath()))
 	})
 }

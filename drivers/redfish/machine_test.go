@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,13 +34,15 @@ const (
 
 // fakeMachine does in Go what the medium does in a machine. Its disk is a string.
 type fakeMachine struct {
-	mu      sync.Mutex
-	cut     context.CancelFunc // nil while it is off
-	disk    string
-	boots   int    // of the medium
-	result  string // reported instead of doing a job, unless ""
-	stalled string // the request before which the medium waits
-	running sync.WaitGroup
+	mu       sync.Mutex
+	cut      context.CancelFunc // nil while it is off
+	disk     string
+	boots    int    // of the medium
+	result   string // reported instead of doing a job, unless ""
+	stalled  string // the request before which the medium waits
+	disks    int    // that the medium sees
+	released bool   // the medium is that of a release, which does not report that number
+	running  sync.WaitGroup
 }
 
 func (m *fakeMachine) with(f func()) {
@@ -68,7 +71,7 @@ func (m *fakeMachine) runMedium(ctx context.Context, job map[string]string) {
 	request := func(method, name, body string) string {
 		for tick := time.Tick(5 * time.Millisecond); ctx.Err() == nil; <-tick {
 			var stalled bool
-			if m.with(func() { stalled = m.stalled == name }); stalled {
+			if m.with(func() { stalled = m.stalled != "" && strings.HasPrefix(name, m.stalled) }); stalled {
 				continue
 			}
 			if status, answer := send(ctx, method, job["url"]+"/"+name, body); status == http.StatusOK {
@@ -82,14 +85,21 @@ func (m *fakeMachine) runMedium(ctx context.Context, job map[string]string) {
 	if job["action"] == "deploy" {
 		disk = request(http.MethodGet, "image", "") + request(http.MethodGet, "config-drive", "")
 	}
+	report := "result"
+	want, _ := strconv.Atoi(job["disk_count"])
 	m.with(func() {
-		if m.result != "" {
+		if !m.released {
+			report += fmt.Sprint("?disks=", m.disks)
+		}
+		if m.disks < want {
+			result = fmt.Sprintf("the medium sees %d of %d disks", m.disks, want)
+		} else if m.result != "" {
 			result = m.result
 		} else if ctx.Err() == nil {
 			m.disk = disk
 		}
 	})
-	request(http.MethodPost, "result", result+"\n")
+	request(http.MethodPost, report, result+"\n")
 }
 
 func send(ctx context.Context, method, url, body string) (status int, answer string) {
@@ -144,9 +154,11 @@ type lab struct {
 	log      bytes.Buffer // may be read after stop
 }
 
-func newLab(t testing.TB) *lab {
-	l := &lab{t: t, machine: &fakeMachine{disk: "old data"}, dir: t.TempDir()}
-	l.bmc = testbmc.Start(t, l.machine, strings.ToUpper(testMAC))
+func newLab(t testing.TB) *lab { return newLabOf(t, testbmc.Profiles["standard"]) }
+
+func newLabOf(t testing.TB, p testbmc.Profile) *lab {
+	l := &lab{t: t, machine: &fakeMachine{disk: "old data", disks: 1}, dir: t.TempDir()}
+	l.bmc = testbmc.Start(t, p, l.machine, strings.ToUpper(testMAC))
 	l.settings = map[string]any{"listen": testport.Reserve(t), "username": testbmc.Username,
 		"password": testbmc.Password, "ca_file": l.bmc.CAFile, "poll_interval": "200ms",
 		"medium":   l.file(fmt.Sprintf("%2200s%-3000s", "", jobMarker)),
@@ -160,6 +172,11 @@ func (l *lab) allowWipe(dataDir, host string) {
 	dir := filepath.Join(dataDir, "machines", host)
 	require.NoError(l.t, os.MkdirAll(dir, 0o700))
 	require.NoError(l.t, os.WriteFile(filepath.Join(dir, "erase-"+l.bmc.UUID()), nil, 0o600))
+}
+
+// set changes a setting of the machine.
+func (l *lab) set(key string, value any) {
+	l.settings["machines"].(object)["m1"].(object)[key] = value
 }
 
 func (l *lab) file(content string) string {
@@ -178,10 +195,16 @@ func (l *lab) configure() error {
 	return l.d.Configure(l.t.Context(), &driver.Configuration{Settings: l.json(), DataDir: l.dir})
 }
 
+func newDriver(logger hclog.Logger) *Driver {
+	d := new(Server).NewDriver(logger).(*Driver)
+	d.pause = 10 * time.Millisecond
+	return d
+}
+
 // start starts a driver, in place of an earlier one.
 func (l *lab) start() *lab {
 	l.stop()
-	l.d = new(Server).NewDriver(hclog.New(&hclog.LoggerOptions{Output: &l.log, Level: hclog.Trace})).(*Driver)
+	l.d = newDriver(hclog.New(&hclog.LoggerOptions{Output: &l.log, Level: hclog.Trace}))
 	l.t.Cleanup(l.stop)
 	require.NoError(l.t, l.configure())
 	return l

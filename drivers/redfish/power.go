@@ -39,6 +39,12 @@ func (d *Driver) start(ctx context.Context, r record) error {
 		return driver.Errorf(driver.KindConflict, "the disk has no whole image: the machine's state is %q", r.Stage)
 	}
 	return d.control(ctx, func(b *bmc) error {
+		if b.isOff() { // some BMCs keep the choice for one boot only
+			if err := b.selectDisk(); err != nil {
+				d.logger.Warn("cannot set the boot device, using the firmware's order",
+					"error", d.presentable(err.Error()))
+			}
+		}
 		if err := b.powerOn(); err != nil {
 			return err
 		}

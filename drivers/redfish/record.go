@@ -20,7 +20,7 @@ const (
 	stageUnknown      stage = "enroll"
 	stageWiping       stage = "cleaning"
 	stageWipeFailed   stage = "clean failed"
-	stageAvailable    stage = "available" // only a wipe that has reported success leads here
+	stageAvailable    stage = "available" // only a wipe that has passed checkWipe leads here
 	stageDeploying    stage = "deploying"
 	stageDeployFailed stage = "deploy failed"
 	stageActive       stage = "active"
@@ -33,6 +33,21 @@ type record struct {
 	Failure string `json:"failure,omitempty"` // of the last job
 	Guest   guest  `json:"guest,omitzero"`
 	Job     job    `json:"job,omitzero"` // in stageWiping and stageDeploying
+
+	// The records of earlier releases lack these.
+	Hardware hardware `json:"hardware,omitzero"`
+	Wiped    wiped    `json:"wiped,omitzero"`
+}
+
+// enter begins a stage, and keeps only what is known of the machine itself.
+func (r *record) enter(s stage) {
+	*r = record{System: r.System, Stage: s, Hardware: r.Hardware, Wiped: r.Wiped}
+}
+
+// wiped is what the last complete wipe has erased.
+type wiped struct {
+	Disks int   `json:"disks"`
+	Bytes int64 `json:"bytes"` // of those that the BMC has named
 }
 
 // guest is the instance that has the machine.
@@ -57,18 +72,21 @@ type job struct {
 	Deadline time.Time `json:"deadline,omitzero"` // zero until the machine was started
 	Begun    bool      `json:"begun,omitempty"`   // the medium has called
 	Result   string    `json:"result,omitempty"`  // resultOK, or what went wrong
+	// Disks is the number that the medium waits for, and with the result the number that it has found.
+	Disks   int  `json:"disks,omitempty"`
+	Checked bool `json:"checked,omitempty"` // by checkWipe
 }
 
 const resultOK = "ok"
 
 // unwiped returns why a machine without a guest cannot be given out, or "". The caller holds d.mu.
 func (d *Driver) unwiped() string {
-	switch r, h := &d.record, d.hardware; {
-	case r.Stage == stageUnknown && h == nil:
+	switch r, h := &d.record, d.record.Hardware; {
+	case r.Stage == stageUnknown && h.System == "":
 		return "the machine is not known yet"
 	case r.Stage == stageUnknown:
 		return fmt.Sprintf("the machine (%s, serial number %q) is new to the driver: to have all its disks erased, "+
-			"switch it off and create the file %s", h.model, h.serial, d.permissionPath(h.system))
+			"switch it off and create the file %s", h.Model, h.Serial, d.permissionPath(h.System))
 	case r.Stage == stageWiping:
 		return "the disks are being wiped"
 	case r.Stage == stageWipeFailed:

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -145,12 +146,7 @@ func (d *Driver) serveFile(w http.ResponseWriter, r jobRequest) error {
 
 // medium returns the medium with its job, which scripts/redfish-medium/init reads.
 func (d *Driver) medium(f *os.File, r jobRequest) (io.ReaderAt, error) {
-	d.mu.Lock()
-	c, h := d.config, d.hardware
-	d.mu.Unlock()
-	if h == nil {
-		return nil, fmt.Errorf("the inventory of %s is not known yet", c.name)
-	}
+	c, h := d.settings(), d.hardware()
 	action, size, m := "wipe", int64(0), c.machine
 	if r.record.Stage == stageDeploying {
 		info, err := os.Stat(r.record.Job.Image)
@@ -161,8 +157,8 @@ func (d *Driver) medium(f *os.File, r jobRequest) (io.ReaderAt, error) {
 	}
 	// No value has a character that a shell would interpret.
 	return withJob(f, r.record.Job.Slot, fmt.Sprintf("action=%s\nurl=%s\npin=%s\nmac=%s\naddress=%s\ngateway=%s\n"+
-		"disk_serial=%s\ndisk_count=%d\nimage_size=%d\n", action, jobURL(c, r.record.Job.Token), r.pin, h.mac,
-		m.Address, m.Gateway, m.DiskSerial, h.disks, size))
+		"disk_serial=%s\ndisk_count=%d\nimage_size=%d\n", action, jobURL(c, r.record.Job.Token), r.pin, h.mac(),
+		m.Address, m.Gateway, m.DiskSerial, r.record.Job.Disks, size))
 }
 
 // serveReport stores a report before it answers, so that the medium repeats one that is lost.
@@ -180,6 +176,7 @@ func (d *Driver) serveReport(w http.ResponseWriter, r jobRequest) error {
 	if result != resultOK {
 		result = cmp.Or(d.presentable(result), "the medium has reported no reason")
 	}
+	disks, _ := strconv.Atoi(r.URL.Query().Get("disks")) // the media of earlier releases send none
 	defer d.poke()
 	return d.update(func(now *record) {
 		j := &now.Job
@@ -190,7 +187,7 @@ func (d *Driver) serveReport(w http.ResponseWriter, r jobRequest) error {
 			j.Begun, j.Deadline = true, time.Now().Add(limit)
 		}
 		if name == "result" && j.Result == "" {
-			j.Result = result
+			j.Result, j.Disks = result, max(j.Disks, disks)
 		}
 	})
 }

@@ -1,14 +1,19 @@
-// Package testbmc is a Redfish BMC for tests, with one system. It follows the published schemas, and was
-// compared with no vendor's BMC.
+// Package testbmc is a Redfish BMC for tests, with one system. It has the known habits of a maker
+// (profile.go), and was compared with no real BMC.
 package testbmc
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -16,6 +21,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -26,7 +32,7 @@ const (
 	Password = "bmc-s3cret-Pw"
 )
 
-// The hardware of every machine.
+// The hardware of a new machine.
 const (
 	CPUs       = 2
 	MemoryMiB  = 512
@@ -50,6 +56,7 @@ type Machine interface {
 
 // BMC is a running controller.
 type BMC struct {
+	Profile
 	URL    string
 	CAFile string
 
@@ -60,23 +67,37 @@ type BMC struct {
 	machine  Machine
 	uuid     string
 	image    string // URL of the inserted medium
-	target   string // of the boot override
+	hardware Hardware
+	boot     object
 	refusing string
+	changes  int  // for the ETag
+	settling bool // see Profile.busy
+	pending  *delayed
 }
 
-const (
-	system  = "/redfish/v1/Systems/1"
-	manager = "/redfish/v1/Managers/1"
-	drive   = manager + "/VirtualMedia/CD"
-)
+// certificate is that of all BMCs. Each request has a handshake, and httptest's RSA key makes those slow.
+var certificate = sync.OnceValues(func() (tls.Certificate, error) {
+	public, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	template := &x509.Certificate{IPAddresses: []net.IP{{127, 0, 0, 1}}, NotAfter: time.Now().AddDate(1, 0, 0)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
+})
 
 // Start serves a machine with that MAC address on the loopback interface, until the test ends.
-func Start(t testing.TB, m Machine, mac string) *BMC {
+func Start(t testing.TB, p Profile, m Machine, mac string) *BMC {
 	dir := t.TempDir()
-	b := &BMC{machine: m, mac: mac, cd: filepath.Join(dir, "cd.iso"), CAFile: filepath.Join(dir, "ca.pem")}
+	b := &BMC{Profile: p, machine: m, mac: mac, cd: filepath.Join(dir, "cd.iso"), CAFile: filepath.Join(dir, "ca.pem")}
+	b.boot = object{target: "None", enabled: "Disabled", mode: "UEFI"}
+	b.hardware = Hardware{CPUs: CPUs, MemoryMiB: MemoryMiB, Drives: []string{"Enabled"}}
 	b.SetUUID(fmt.Sprintf("6b696c6f-6e6f-4661-8000-%012x", systems.Add(1)))
 	server := httptest.NewUnstartedServer(b)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // cancelled calls break handshakes
+	cert, err := certificate()
+	require.NoError(t, err)
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{cert}, CurvePreferences: []tls.CurveID{tls.X25519}}
 	server.StartTLS()
 	t.Cleanup(func() { server.Close(); m.Cut() })
 	b.URL = server.URL
@@ -85,8 +106,8 @@ func Start(t testing.TB, m Machine, mac string) *BMC {
 	return b
 }
 
-// Refuse makes the action with that name fail, such as VirtualMedia.InsertMedia; "" for none. The error
-// quotes the request with its credentials.
+// Refuse makes the action or the type of reset with that name fail, such as VirtualMedia.InsertMedia;
+// "" for none. The error quotes the request with its credentials.
 func (b *BMC) Refuse(action string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,40 +135,11 @@ func (b *BMC) Image() string {
 	return b.image
 }
 
-type object = map[string]any
-
-func link(path string) object { return object{"@odata.id": path} }
-
-func collection(member string) object {
-	return object{"Members": []object{link(member)}, "Members@odata.count": 1}
-}
-
-func (b *BMC) resources() map[string]object {
-	power := "Off"
-	if b.machine.Running() {
-		power = "On"
-	}
-	action := func(path, name string) object { return object{"target": path + "/Actions/" + name} }
-	return map[string]object{
-		"/redfish/v1/":        {"RedfishVersion": "1.15.0", "Systems": link("/redfish/v1/Systems")},
-		"/redfish/v1/Systems": collection(system),
-		system: {"Id": "1", "UUID": b.uuid, "Manufacturer": "Test", "Model": "Machine", "PowerState": power,
-			"ProcessorSummary":   object{"Count": 1, "LogicalProcessorCount": CPUs, "Model": "qemu64"},
-			"MemorySummary":      object{"TotalSystemMemoryGiB": MemoryMiB / 1024.0},
-			"EthernetInterfaces": link(system + "/EthernetInterfaces"), "Storage": link(system + "/Storage"),
-			"Links":   object{"ManagedBy": []object{link(manager)}},
-			"Actions": object{"#ComputerSystem.Reset": action(system, "ComputerSystem.Reset")}},
-		system + "/EthernetInterfaces":   collection(system + "/EthernetInterfaces/1"),
-		system + "/EthernetInterfaces/1": {"MACAddress": b.mac},
-		system + "/Storage":              collection(system + "/Storage/1"),
-		system + "/Storage/1":            {"Drives": []object{link(system + "/Storage/1/Drives/1")}},
-		system + "/Storage/1/Drives/1":   {"CapacityBytes": DiskGiB << 30, "SerialNumber": DiskSerial},
-		manager:                          {"VirtualMedia": link(manager + "/VirtualMedia")},
-		manager + "/VirtualMedia":        collection(drive),
-		drive: {"MediaTypes": []string{"CD", "DVD"}, "Inserted": b.image != "", "Image": b.image, "Actions": object{
-			"#VirtualMedia.InsertMedia": action(drive, "VirtualMedia.InsertMedia"),
-			"#VirtualMedia.EjectMedia":  action(drive, "VirtualMedia.EjectMedia")}},
-	}
+// SetHardware changes what the BMC says of the machine.
+func (b *BMC) SetHardware(h Hardware) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.hardware = h
 }
 
 // ServeHTTP implements http.Handler.
@@ -168,77 +160,28 @@ func (b *BMC) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(http.StatusUnauthorized, "wrong credentials "+user+":"+password)
 	case r.Method != http.MethodGet:
 		if err := b.change(r); err != nil {
-			fail(http.StatusBadRequest, err)
-		} else {
-			w.WriteHeader(http.StatusNoContent)
+			why := refusal{status: http.StatusBadRequest}
+			errors.As(err, &why)
+			fail(why.status, err)
+			return
 		}
+		b.changes++
+		if b.pending != nil && b.pending.path == task {
+			w.Header().Set("Location", task)
+			w.WriteHeader(http.StatusAccepted)
+			return
+		}
+		w.WriteHeader(http.StatusNoContent)
 	case resource == nil:
 		fail(http.StatusNotFound, "no such resource")
 	default:
 		resource["@odata.id"] = r.URL.Path
+		w.Header().Set("ETag", b.etag(r))
 		answer(http.StatusOK, resource)
+		b.noteRead(r.URL.Path)
 	}
-}
-
-func (b *BMC) change(r *http.Request) error {
-	var body struct {
-		ResetType, Image string
-		Boot             struct{ BootSourceOverrideTarget string }
-	}
-	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
-		return err
-	}
-	if filepath.Base(r.URL.Path) == b.refusing {
-		return fmt.Errorf("refused %+v of %s:%s", body, Username, Password)
-	}
-	switch r.Method + " " + r.URL.Path {
-	case "PATCH " + system:
-		b.target = body.Boot.BootSourceOverrideTarget
-		return nil
-	case "POST " + system + "/Actions/ComputerSystem.Reset":
-		return b.reset(body.ResetType)
-	case "POST " + drive + "/Actions/VirtualMedia.InsertMedia":
-		return b.insert(body.Image)
-	case "POST " + drive + "/Actions/VirtualMedia.EjectMedia":
-		b.image = ""
-		return os.Remove(b.cd)
-	}
-	return fmt.Errorf("cannot %s %s", r.Method, r.URL.Path)
-}
-
-// reset refuses a change to the present state, as some BMCs do.
-func (b *BMC) reset(how string) error {
-	switch on := b.machine.Running(); {
-	case how == "On" && !on && b.target == "Cd" && b.image != "":
-		return b.machine.Start(b.cd)
-	case how == "On" && !on:
-		return b.machine.Start("")
-	case how == "GracefulShutdown" && on:
-		return b.machine.PressButton()
-	case how == "ForceOff" && on:
-		b.machine.Cut()
-		return nil
-	}
-	return fmt.Errorf("cannot do %s in this power state", how)
 }
 
 // Client is like the HTTP client of most BMCs: it does not verify certificates.
 var Client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 	TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-
-func (b *BMC) insert(url string) error {
-	if b.image != "" {
-		return fmt.Errorf("the drive has %s", b.image)
-	}
-	resp, err := Client.Get(url)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	data, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("fetch %s: %s, %v", url, resp.Status, err)
-	}
-	b.image = url
-	return os.WriteFile(b.cd, data, 0o600)
-}

@@ -149,6 +149,7 @@ func TestVMware(t *testing.T) {
 	}
 	await("ACTIVE c0")
 	require.EqualValues(t, 2, only().Summary.Config.NumVirtualDisks, "the root disk and the config drive")
+	require.Len(t, vc.Templates(), 1)
 	openstack("server add network web tagged")
 	await("ACTIVE c0")
 	require.EqualValues(t, 2, only().Summary.Config.NumEthernetCards)

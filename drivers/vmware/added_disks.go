@@ -29,9 +29,9 @@ func (r record) made(devices object.VirtualDeviceList, disk *types.VirtualDisk) 
 	return inPlace && (r.Stage == stageImporting || r.looksImported(disk))
 }
 
-// importedFile matches the files of imported disks: the VM's name, "_1" for the config drive, and the number of
-// a snapshot.
-var importedFile = regexp.MustCompile(`/([^/]+)-[0-9a-f]{8}(_1)?(-\d{6})?\.vmdk$`)
+// importedFile matches the files of imported disks: the VM's name, "_1" for the second one or copySuffix,
+// and the number of a snapshot.
+var importedFile = regexp.MustCompile(`/([^/]+)-[0-9a-f]{8}(_1|` + copySuffix + `)?(-\d{6})?\.vmdk$`)
 
 // looksImported tells the driver's disk from one that an administrator has put in its place.
 func (r record) looksImported(disk *types.VirtualDisk) bool {
@@ -39,10 +39,14 @@ func (r record) looksImported(disk *types.VirtualDisk) bool {
 	if match == nil || match[1] != r.Instance {
 		return false
 	}
-	if *disk.UnitNumber == 0 {
-		return match[2] == ""
+	root, drive := "", "_1"
+	if r.RootFile != "" {
+		root, drive = copySuffix, ""
 	}
-	return match[2] != "" && disk.CapacityInKB <= maxConfigDriveKB
+	if *disk.UnitNumber == 0 {
+		return match[2] == root
+	}
+	return match[2] == drive && disk.CapacityInKB <= maxConfigDriveKB
 }
 
 // diskFile returns "" for a disk without a file.

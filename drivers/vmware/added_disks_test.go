@@ -78,6 +78,12 @@ func TestAddedDisksAreKept(t *testing.T) {
 			require.NoError(l.t, vm.RemoveDevice(l.ctx, false, l.devices(spec.InstanceID, &types.VirtualDisk{})...))
 			l.addDisk(spec.InstanceID)
 		},
+		"guest of an earlier release": func(l *lab, d *Driver, spec *driver.InstanceSpec) {
+			l.destroy(d, spec)
+			spec.InstanceRef, spec.Image.SHA512 = next(spec), ""
+			l.forgetUUIDs(d, l.create(d, spec))
+			l.addDisk(spec.InstanceID)
+		},
 		"record without UUIDs": func(l *lab, d *Driver, spec *driver.InstanceSpec) {
 			l.forgetUUIDs(d, spec)
 			l.addDisk(spec.InstanceID)

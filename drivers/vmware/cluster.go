@@ -17,7 +17,7 @@ import (
 type reference = types.ManagedObjectReference
 
 // places are the objects that the configuration names.
-type places struct{ compute, datastore, folder reference }
+type places struct{ datacenter, compute, datastore, folder reference }
 
 // cluster is the host as one call sees it.
 type cluster struct {
@@ -59,6 +59,7 @@ func (v *vcenter) findPlaces(ctx context.Context, client *vim25.Client) (*places
 		into             *reference
 		kind, root, name string
 	}{
+		{&at.datacenter, "Datacenter", "", ""},
 		{&at.compute, "ClusterComputeResource", "host", own.Cluster},
 		{&at.datastore, "Datastore", "datastore", own.Datastore},
 		{&at.folder, "Folder", "vm", v.Folder},
@@ -90,12 +91,26 @@ func getAll[T any](ctx context.Context, c *cluster, of []reference, properties .
 
 // usableMachines returns the ESXi hosts that can run a guest on the datastore.
 func (c *cluster) usableMachines(ctx context.Context) ([]mo.HostSystem, error) {
+	var store mo.Datastore
+	if err := c.get(ctx, c.datastore, &store, "host"); err != nil {
+		return nil, err
+	}
 	all, err := getAll[mo.HostSystem](ctx, c, c.machines, "summary.hardware", "summary.quickStats", "datastore",
 		"network", "runtime.connectionState", "runtime.inMaintenanceMode")
 	return slices.DeleteFunc(all, func(m mo.HostSystem) bool {
 		return m.Runtime.ConnectionState != types.HostSystemConnectionStateConnected || m.Runtime.InMaintenanceMode ||
-			m.Summary.Hardware == nil || !slices.Contains(m.Datastore, c.datastore)
+			m.Summary.Hardware == nil || !slices.Contains(m.Datastore, c.datastore) || cannotWrite(m.Self, store.Host)
 	}), err
+}
+
+// cannotWrite reports whether an ESXi host has lost or unmounted a datastore, or may only read it. The
+// host lists the datastore all the same.
+func cannotWrite(machine reference, mounts []types.DatastoreHostMount) bool {
+	denied := func(flag *bool) bool { return flag != nil && !*flag }
+	return slices.ContainsFunc(mounts, func(m types.DatastoreHostMount) bool {
+		readOnly := m.MountInfo.AccessMode == string(types.HostMountModeReadOnly)
+		return m.Key == machine && (readOnly || denied(m.MountInfo.Mounted) || denied(m.MountInfo.Accessible))
+	})
 }
 
 // chooseMachine returns the ESXi host with the most free memory among those that have the networks and

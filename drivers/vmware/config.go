@@ -15,14 +15,15 @@ import (
 
 // config is the driver's config block; website/docs/vmware.md explains the keys.
 type config struct {
-	URL          string                   `json:"url"`
-	Username     string                   `json:"username"`
-	Password     string                   `json:"password"`
-	CAFile       string                   `json:"ca_file"`
-	Datacenter   string                   `json:"datacenter"`
-	Folder       string                   `json:"folder"`
-	PollInterval settings.Duration        `json:"poll_interval"`
-	Clusters     map[string]clusterConfig `json:"clusters"`
+	URL           string                   `json:"url"`
+	Username      string                   `json:"username"`
+	Password      string                   `json:"password"`
+	CAFile        string                   `json:"ca_file"`
+	Datacenter    string                   `json:"datacenter"`
+	Folder        string                   `json:"folder"`
+	PollInterval  settings.Duration        `json:"poll_interval"`
+	ImageLifetime settings.Duration        `json:"image_lifetime"`
+	Clusters      map[string]clusterConfig `json:"clusters"`
 
 	host  string // the key of this driver's cluster
 	url   *url.URL
@@ -40,7 +41,8 @@ func invalid(format string, args ...any) error {
 
 // parseConfig returns the settings for a host. The host "" is the only cluster.
 func parseConfig(raw []byte, host string) (*config, error) {
-	c := &config{PollInterval: settings.Duration(10 * time.Second), host: host}
+	c := &config{PollInterval: settings.Duration(10 * time.Second), host: host,
+		ImageLifetime: settings.Duration(24 * time.Hour)}
 	err := settings.Decode(raw, c)
 	if err != nil {
 		return nil, err

@@ -2,7 +2,7 @@
 // machine (VM) in one folder. kilonova-driver-vmware is the program around it; kilonova does not link it.
 //
 // All that the driver knows of a guest is in the VM's record (guest.go). Disks enter and leave vSphere
-// through leases (transfer.go), so the driver never names a file on a datastore.
+// through leases (transfer.go), and a root disk is the copy of an uploaded image (image_cache.go).
 package vmware
 
 import (
@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -34,6 +35,11 @@ type Driver struct {
 	events  fanout.Hub[driver.Event]
 	locks   fencing.Locks
 
+	uploads     sync.WaitGroup  // of images
+	lifetime    context.Context // of uploads; ends with Close
+	endLifetime context.CancelFunc
+	unusedSince map[string]time.Time // by the UUID of a template; only watch uses it
+
 	configuring sync.Mutex // serializes Configure and Close
 	// The first Configure sets these.
 	seen    *fencing.Records
@@ -45,7 +51,11 @@ type Driver struct {
 }
 
 // New returns the driver of one host, for driver.ServeConfig.
-func New(logger hclog.Logger) driver.Driver { return &Driver{logger: logger} }
+func New(logger hclog.Logger) driver.Driver {
+	d := &Driver{logger: logger}
+	d.lifetime, d.endLifetime = context.WithCancel(context.Background())
+	return d
+}
 
 // Configure implements driver.Driver. It does not call vCenter, whose problems the fingerprint reports.
 func (d *Driver) Configure(ctx context.Context, from *driver.Configuration) error {
@@ -85,8 +95,10 @@ func (d *Driver) open(dataDir, host string) (err error) {
 func (d *Driver) Close() error {
 	d.configuring.Lock()
 	defer d.configuring.Unlock()
+	d.endLifetime()
 	if d.stop != nil {
 		d.stop()
+		d.uploads.Wait()
 		d.vcenter.Load().logout()
 	}
 	d.prints.Close()

@@ -95,6 +95,7 @@ func (l *lab) spec(properties ...string) *driver.InstanceSpec {
 		InstanceRef:     driver.InstanceRef{InstanceID: uuid.NewString(), OperationID: "create", Generation: 1},
 		Image:           &driver.Image{Format: "vmdk", Path: l.file(append(header, make([]byte, 1004)...))},
 		ImageProperties: map[string]string{}}
+	spec.Image.SHA512 = "0123456789abcdef"
 	for _, p := range properties {
 		key, value, _ := strings.Cut(p, "=")
 		spec.ImageProperties[key] = value
@@ -175,6 +176,9 @@ func TestDisksKeepTheirContent(t *testing.T) {
 		})
 		run("compare", root, l.file(l.Content(disks[0])))
 		run("compare", drive, l.file(l.Content(disks[1])))
+		padded, err := openDisk(l.file(l.Content(disks[1])))
+		require.NoError(t, err)
+		require.EqualValues(t, 1<<20, padded.capacity)
 		require.Equal(t, rootGiB<<30, disks[0].(*types.VirtualDisk).CapacityInBytes)
 	}
 	source, target, dir := l.start("c0"), l.start("c1"), t.TempDir()
@@ -257,6 +261,7 @@ func TestHardware(t *testing.T) {
 	_, vm := l.vm(spec.InstanceID)
 	require.Equal(t, []string{"efi", "vmx-15", spec.InstanceID},
 		[]string{vm.Config.Firmware, vm.Config.Version, vm.Config.Uuid})
+	require.True(t, object.OptionValueList(vm.Config.ExtraConfig).IsTrue("disk.EnableUUID"))
 	require.Len(t, l.devices(spec.InstanceID, (*types.ParaVirtualSCSIController)(nil)), 1)
 
 	tagged := port(testvcenter.Switch, testvcenter.VLAN)
@@ -313,6 +318,7 @@ func TestRefusedSpecs(t *testing.T) {
 	}
 	for why, change := range map[string]func(*spec){
 		"needs an image":      func(s *spec) { s.Image = nil },
+		"multiple of 4":       func(s *spec) { s.MemoryMiB = 130 },
 		"swap":                func(s *spec) { s.SwapMiB = 1 },
 		"encrypted":           func(s *spec) { s.Key = []byte("k") },
 		"pinned":              func(s *spec) { s.Placement = &driver.Placement{} },
@@ -336,6 +342,38 @@ func TestRefusedSpecs(t *testing.T) {
 		require.False(t, driver.Retryable(err), why)
 	}
 	require.Empty(t, l.VMs())
+}
+
+func TestOthersWorkOnTheVM(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	d := l.start("c0")
+	for _, method := range []string{"ReconfigVM_Task", "CreateSnapshot_Task", "RemoveSnapshot_Task", "ShutdownGuest"} {
+		l.FailOnce(method, "TaskInProgress")
+	}
+	spec := l.create(d, l.spec())
+	require.NoError(t, d.Snapshot(l.ctx, &driver.SnapshotRequest{InstanceRef: next(spec), Format: "vmdk",
+		Path: filepath.Join(t.TempDir(), "root")}))
+	require.NoError(t, d.Stop(l.ctx, &driver.StopRequest{InstanceRef: next(spec), Timeout: time.Minute}))
+	require.Zero(t, l.Files(testvcenter.FaultPrefix+"*"))
+	require.NoError(t, d.change(l.ctx, next(spec), func(g *guest) error {
+		l.Await(g.vm.PowerOn(l.ctx))
+		return g.start(l.ctx)
+	}))
+}
+
+func TestUnusableDatastores(t *testing.T) {
+	t.Parallel()
+	machine := reference{Value: "host-1"}
+	for _, mount := range []types.HostMountInfo{{AccessMode: "readOnly"}, {Mounted: new(false)},
+		{Accessible: new(false)}} {
+		mounts := []types.DatastoreHostMount{{Key: machine, MountInfo: mount}}
+		require.True(t, cannotWrite(machine, mounts))
+		require.False(t, cannotWrite(reference{Value: "host-2"}, mounts))
+	}
+	for mode, checks := range map[string]int{"": 0, "normal": 0, "enteringMaintenance": 1, "inMaintenance": 1} {
+		require.Len(t, maintenanceChecks(types.DatastoreSummary{MaintenanceMode: mode}), checks)
+	}
 }
 
 func TestLostSession(t *testing.T) {
@@ -395,6 +433,7 @@ func TestFailedUploadIsRepeated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	d, spec := l.start("c0"), l.spec()
+	spec.Image.SHA512 = "" // no template
 	l.RefuseTransfers()
 	_, err := d.Create(l.ctx, spec)
 	require.ErrorContains(t, err, "cannot upload a disk")

@@ -31,6 +31,10 @@ type record struct {
 	DiskUUIDs  []string          `json:"disk_uuids"` // of those disks; see made
 	Ports      map[string]string `json:"ports"`      // port id to MAC address
 	CardModel  string            `json:"card_model"` // the image's hw_vif_model
+
+	// A guest whose root disk is the copy of a template's has these.
+	Image    string `json:"image,omitempty"`     // see contentOf
+	RootFile string `json:"root_file,omitempty"` // in the VM's directory
 }
 
 type stage string
@@ -57,7 +61,8 @@ type guest struct {
 }
 
 var guestProperties = []string{"name", "summary.runtime", "config.instanceUuid", "config.extraConfig",
-	"config.version", "config.hardware.numCPU", "config.hardware.memoryMB"}
+	"config.version", "config.hardware.numCPU", "config.hardware.memoryMB", "config.template",
+	"config.files.vmPathName"}
 
 // guestOf returns nil for a VM that the driver has not made.
 func (c *cluster) guestOf(vm mo.VirtualMachine) *guest {
@@ -106,14 +111,13 @@ func (c *cluster) folderVMs(ctx context.Context) (vms []mo.VirtualMachine, err e
 }
 
 // guests returns those of the cluster, except for the kept ones.
-func (c *cluster) guests(ctx context.Context) (all []*guest, err error) {
-	vms, err := c.folderVMs(ctx)
+func (c *cluster) guests(vms []mo.VirtualMachine) (all []*guest) {
 	for _, vm := range vms {
 		if g := c.guestOf(vm); g != nil && g.here() && g.Stage != stageKept {
 			all = append(all, g)
 		}
 	}
-	return all, err
+	return all
 }
 
 // find returns the guest of an instance in this cluster, or nil.

@@ -63,6 +63,8 @@ func checkFlavor(spec *driver.InstanceSpec) error {
 	switch {
 	case len(spec.Ephemerals()) > 0 || spec.SwapMiB > 0:
 		lacks = "ephemeral or swap disks"
+	case spec.MemoryMiB%4 != 0:
+		lacks = "memory that is no multiple of 4 MiB"
 	case spec.Key != nil:
 		lacks = "encrypted disks or a TPM"
 	case spec.Placement != nil:
@@ -107,11 +109,16 @@ func hardware(spec *driver.InstanceSpec, disks []*disk) (config types.VirtualMac
 		return config, nil, err
 	}
 	devices = append(devices, controller)
-	for unit, d := range disks {
-		devices = append(devices, &types.VirtualDisk{CapacityInKB: d.capacity >> 10, VirtualDevice: types.VirtualDevice{
-			Key: devices.NewKey(), ControllerKey: controller.GetVirtualDevice().Key, UnitNumber: new(int32(unit)),
-			Backing: &types.VirtualDiskFlatVer2BackingInfo{DiskMode: string(types.VirtualDiskModePersistent),
-				ThinProvisioned: new(true)}}})
+	for _, d := range disks {
+		devices = append(devices, newDisk(devices, controller.GetVirtualDevice().Key, d.unit, d.capacity>>10))
 	}
 	return config, devices, nil
+}
+
+// newDisk returns a thin disk to add to devices.
+func newDisk(devices object.VirtualDeviceList, controller int32, unit int, kib int64) *types.VirtualDisk {
+	return &types.VirtualDisk{CapacityInKB: max(kib, minDiskSize>>10), VirtualDevice: types.VirtualDevice{
+		Key: devices.NewKey(), ControllerKey: controller, UnitNumber: new(int32(unit)),
+		Backing: &types.VirtualDiskFlatVer2BackingInfo{DiskMode: string(types.VirtualDiskModePersistent),
+			ThinProvisioned: new(true)}}}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/google/uuid"
+	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
 
@@ -19,15 +20,21 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 	if spec.Image == nil || spec.Image.Format != diskFormat {
 		return nil, driver.Errorf(driver.KindInvalid, "a guest on VMware needs an image in the format %s", diskFormat)
 	}
-	if err := d.build(ctx, spec, spec.Image.Path); err != nil {
+	if err := d.build(ctx, spec, source{spec.Image.Path, contentOf(spec.Image)}); err != nil {
 		return nil, err
 	}
 	return d.Inspect(ctx, spec.InstanceID)
 }
 
+// source is the VMDK file for a root disk.
+type source struct {
+	path    string
+	content string // see contentOf; "" for a file that gets no template
+}
+
 // build makes a guest whose root disk has the content of a VMDK file. It replaces one that an earlier
 // attempt has left incomplete.
-func (d *Driver) build(ctx context.Context, spec *driver.InstanceSpec, root string) error {
+func (d *Driver) build(ctx context.Context, spec *driver.InstanceSpec, root source) error {
 	return d.admit(ctx, spec.InstanceRef, func(c *cluster, old *guest) error {
 		if old != nil && old.Stage == stageReady {
 			if old.Operation != spec.OperationID {
@@ -38,19 +45,15 @@ func (d *Driver) build(ctx context.Context, spec *driver.InstanceSpec, root stri
 		if err := checkFlavor(spec); err != nil {
 			return err
 		}
-		dir, err := os.MkdirTemp(d.scratch, "")
-		if err != nil {
-			return err
+		if c.vcenter.uncached.Load() {
+			root.content = ""
 		}
-		defer os.RemoveAll(dir)
-		disks, err := prepareDisks(ctx, dir, root, spec.ConfigDrivePath)
-		if err != nil {
-			return err
+		g, err := d.newGuest(ctx, c, spec, root)
+		if root.content != "" && fault.Is(err, &types.NoPermission{}) { // templates need more rights than guests
+			d.logger.Warn("building without a template", "error", c.vcenter.translate(ctx, err))
+			g, err = d.newGuest(ctx, c, spec, source{path: root.path})
+			c.vcenter.uncached.Store(err == nil)
 		}
-		if err := c.removeAll(ctx, old); err != nil {
-			return err
-		}
-		g, err := c.newGuest(ctx, spec, disks)
 		if err != nil {
 			return err
 		}
@@ -71,21 +74,66 @@ func (d *Driver) build(ctx context.Context, spec *driver.InstanceSpec, root stri
 	})
 }
 
-// newGuest imports a VM, and leaves it off and in stageImporting.
-func (c *cluster) newGuest(ctx context.Context, spec *driver.InstanceSpec, disks []*disk) (*guest, error) {
+// newGuest makes a VM in place of the instance's earlier ones, and leaves it off and in stageImporting.
+func (d *Driver) newGuest(ctx context.Context, c *cluster, spec *driver.InstanceSpec, root source) (*guest, error) {
+	dir, err := os.MkdirTemp(d.scratch, "")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	copied, uploaded := root.content != "", root.path
+	if copied {
+		uploaded = ""
+	}
+	disks, err := prepareDisks(ctx, dir, uploaded, spec.ConfigDrivePath)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := c.planVM(ctx, spec, disks)
+	if err == nil && copied { // an invalid image must fail before an earlier guest is deleted
+		_, err = d.template(ctx, c, root)
+	}
+	if err != nil {
+		return nil, err
+	}
+	old, err := c.find(ctx, spec.InstanceID)
+	if err == nil {
+		err = c.removeAll(ctx, old)
+	}
+	if err != nil {
+		return nil, err
+	}
+	g, err := c.importGuest(ctx, spec, plan, root.content)
+	if err != nil || !copied {
+		return g, err
+	}
+	template, err := d.template(ctx, c, root) // only the guest's record keeps it from expiring
+	if err != nil {
+		return nil, err
+	}
+	return g, g.copyRoot(ctx, template)
+}
+
+// vmPlan is a VM to import.
+type vmPlan struct {
+	config  types.VirtualMachineConfigSpec
+	machine reference // its ESXi host
+	disks   []*disk
+}
+
+// planVM returns a VM that lacks only its name and its record.
+func (c *cluster) planVM(ctx context.Context, spec *driver.InstanceSpec, disks []*disk) (*vmPlan, error) {
 	config, devices, err := hardware(spec, disks)
 	if err != nil {
 		return nil, err
 	}
-	r := record{Instance: spec.InstanceID, UUID: uuid.NewString(), Stage: stageImporting, Disks: len(disks),
-		Generation: spec.Generation, Ports: map[string]string{}, CardModel: spec.Properties()["hw_vif_model"]}
 	var networks []reference
 	for _, nic := range spec.Interfaces {
-		card, network, err := c.newCard(ctx, devices, nic, r.CardModel)
+		card, network, err := c.newCard(ctx, devices, nic, spec.Properties()["hw_vif_model"])
 		if err != nil {
 			return nil, err
 		}
-		devices, networks, r.Ports[nic.ID] = append(devices, card), append(networks, network), nic.MAC
+		devices, networks = append(devices, card), append(networks, network)
 	}
 	machine, err := c.chooseMachine(ctx, spec.VCPUs, networks)
 	if err != nil {
@@ -95,22 +143,37 @@ func (c *cluster) newGuest(ctx context.Context, spec *driver.InstanceSpec, disks
 	if err := c.get(ctx, c.datastore, &store, "name"); err != nil {
 		return nil, err
 	}
+	config.Files = &types.VirtualMachineFileInfo{VmPathName: "[" + store.Name + "]"}
+	config.DeviceChange, err = devices.ConfigSpec(types.VirtualDeviceConfigSpecOperationAdd)
+	return &vmPlan{config, machine, disks}, err
+}
+
+// importGuest imports a plan with its record. image is the content of the root disk if that will be a copy.
+func (c *cluster) importGuest(ctx context.Context, spec *driver.InstanceSpec, plan *vmPlan,
+	image string) (*guest, error) {
 	// Until a cold migration is confirmed, the folder has two VMs of the instance.
 	suffix := sha256.Sum256([]byte(spec.OperationID + c.compute.Value))
-	config.Name = fmt.Sprintf("%s-%x", spec.InstanceID, suffix[:4])
-	config.InstanceUuid, config.ExtraConfig = r.UUID, r.option()
-	config.Files = &types.VirtualMachineFileInfo{VmPathName: "[" + store.Name + "]"}
-	if config.DeviceChange, err = devices.ConfigSpec(types.VirtualDeviceConfigSpecOperationAdd); err != nil {
-		return nil, err
+	name := fmt.Sprintf("%s-%x", spec.InstanceID, suffix[:4])
+	r := record{Instance: spec.InstanceID, UUID: uuid.NewString(), Stage: stageImporting, Disks: len(plan.disks),
+		Generation: spec.Generation, Ports: map[string]string{}, CardModel: spec.Properties()["hw_vif_model"]}
+	for _, nic := range spec.Interfaces {
+		r.Ports[nic.ID] = nic.MAC
 	}
-	vm, err := c.importVM(ctx, config, machine, disks)
+	if image != "" {
+		r.Image, r.RootFile = image, name+copySuffix+".vmdk"
+		r.Disks++
+	}
+	plan.config.Name, plan.config.InstanceUuid = name, r.UUID
+	// Without disk.EnableUUID the guest has no /dev/disk/by-id.
+	plan.config.ExtraConfig = append(r.option(), &types.OptionValue{Key: "disk.EnableUUID", Value: "true"})
+	vm, err := c.importVM(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
 	c.vcenter.vms.Store(spec.InstanceID, vm)
 	g, err := c.find(ctx, spec.InstanceID)
 	if g == nil && err == nil {
-		err = fmt.Errorf("the imported VM %s lacks its setting %s or its UUID", config.Name, recordKey)
+		err = fmt.Errorf("the imported VM %s lacks its setting %s or its UUID", name, recordKey)
 	}
 	return g, err
 }
@@ -133,23 +196,16 @@ func (d *Driver) Resize(ctx context.Context, spec *driver.InstanceSpec) error {
 
 // resize gives the guest the size and the allocations of a spec. A root disk that is larger stays so.
 func (g *guest) resize(ctx context.Context, spec *driver.InstanceSpec) error {
-	devices, err := g.vm.Device(ctx)
+	root, err := rootDisk(ctx, g.vm)
 	if err != nil {
 		return err
-	}
-	disks := devices.SelectByType((*types.VirtualDisk)(nil)).Select(func(d types.BaseVirtualDevice) bool {
-		unit := d.GetVirtualDevice().UnitNumber
-		return unit != nil && *unit == 0
-	})
-	if len(disks) != 1 {
-		return conflict("the VM has %d disks with the unit number 0 (want only the root disk)", len(disks))
 	}
 	change, err := allocations(spec.ExtraSpecs)
 	if err != nil {
 		return err
 	}
 	change.NumCPUs, change.MemoryMB = int32(spec.VCPUs), spec.MemoryMiB
-	if root := disks[0].(*types.VirtualDisk); root.CapacityInKB < spec.RootGiB<<20 {
+	if root.CapacityInKB < spec.RootGiB<<20 {
 		root.CapacityInKB, root.CapacityInBytes = spec.RootGiB<<20, spec.RootGiB<<30
 		change.DeviceChange = deviceChange(types.VirtualDeviceConfigSpecOperationEdit, root)
 	}
@@ -185,6 +241,9 @@ func (c *cluster) removeAll(ctx context.Context, g *guest) (err error) {
 		if err := g.detachAddedDisks(ctx); err != nil {
 			return err
 		}
+		if err := g.removeLooseCopy(ctx); err != nil {
+			return err
+		}
 		if err := await(ctx, "delete the VM", g.vm.Destroy); err != nil {
 			return err
 		}
@@ -196,8 +255,8 @@ func (c *cluster) removeAll(ctx context.Context, g *guest) (err error) {
 // List implements driver.Driver.
 func (d *Driver) List(ctx context.Context) (list []*driver.InstanceStatus, err error) {
 	err = d.call(ctx, func(c *cluster) error {
-		guests, err := c.guests(ctx)
-		for _, g := range guests {
+		vms, err := c.folderVMs(ctx)
+		for _, g := range c.guests(vms) {
 			st, err := d.status(g)
 			if err != nil {
 				return err

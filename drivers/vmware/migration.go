@@ -53,7 +53,7 @@ func (d *Driver) ImportDisks(ctx context.Context, req *driver.MigrateRequest) er
 	}
 	spec := *req.Spec
 	spec.InstanceRef, spec.PowerOn = req.InstanceRef, false
-	return d.build(ctx, &spec, filepath.Join(req.DiskDir, exportedRoot))
+	return d.build(ctx, &spec, source{path: filepath.Join(req.DiskDir, exportedRoot)})
 }
 
 // destination is the check data of a live migration.

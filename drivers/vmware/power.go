@@ -63,13 +63,18 @@ func (g *guest) start(ctx context.Context) error {
 	if g.power() == driver.PowerRunning {
 		return nil
 	}
-	return await(ctx, "power the VM on", g.vm.PowerOn)
+	err := await(ctx, "power the VM on", g.vm.PowerOn)
+	if refusedIn(err, types.VirtualMachinePowerStatePoweredOn) { // by vSphere HA, or the task of an earlier attempt
+		return nil
+	}
+	return err
 }
 
 // stop gives a running guest the time to shut down, and then cuts its power.
 func (g *guest) stop(ctx context.Context, timeout time.Duration) error {
 	if timeout > 0 && g.power() == driver.PowerRunning {
-		switch err := g.vm.ShutdownGuest(ctx); {
+		err := retryOn(ctx, &types.TaskInProgress{}, func() error { return g.vm.ShutdownGuest(ctx) })
+		switch {
 		case err == nil:
 			waiting, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
@@ -98,8 +103,10 @@ func (g *guest) cut(ctx context.Context) error {
 }
 
 // isOff reports whether vCenter has refused a request because the VM is off.
-func isOff(err error) bool {
+func isOff(err error) bool { return refusedIn(err, types.VirtualMachinePowerStatePoweredOff) }
+
+func refusedIn(err error, state types.VirtualMachinePowerState) bool {
 	var refusal *types.InvalidPowerState
 	_, found := fault.As(err, &refusal)
-	return found && refusal.ExistingState == types.VirtualMachinePowerStatePoweredOff
+	return found && refusal.ExistingState == state
 }

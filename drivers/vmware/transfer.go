@@ -33,21 +33,51 @@ import (
 type disk struct {
 	path     string
 	capacity int64 // bytes
+	unit     int   // 0 for the root disk, 1 for the config drive
 }
 
-// prepareDisks returns the root disk, and the config drive unless that is "". It converts them into dir.
-func prepareDisks(ctx context.Context, dir, root, configDrive string) ([]*disk, error) {
-	first, err := openDisk(root)
-	if errors.Is(err, vmdk.ErrInvalidFormat) {
-		if err = requireOneFile(ctx, root); err == nil {
-			first, err = convert(ctx, root, diskFormat, filepath.Join(dir, "root"))
+// minDiskSize is the least that vSphere takes, in bytes.
+const minDiskSize = 1 << 20
+
+// prepareDisks returns the root disk and the config drive, each unless it is "". It converts them into dir.
+func prepareDisks(ctx context.Context, dir, root, configDrive string) (disks []*disk, err error) {
+	if root != "" {
+		first, err := openDisk(root)
+		if errors.Is(err, vmdk.ErrInvalidFormat) {
+			if err = requireOneFile(ctx, root); err == nil {
+				first, err = convert(ctx, root, diskFormat, filepath.Join(dir, "root"))
+			}
 		}
+		if err != nil {
+			return nil, err
+		}
+		disks = append(disks, first)
 	}
-	if err != nil || configDrive == "" {
-		return []*disk{first}, err
+	if configDrive == "" {
+		return disks, nil
 	}
-	second, err := convert(ctx, configDrive, "raw", filepath.Join(dir, "config-drive"))
-	return []*disk{first, second}, err
+	padded := filepath.Join(dir, "padded")
+	if err := pad(configDrive, padded); err != nil {
+		return nil, err
+	}
+	second, err := convert(ctx, padded, "raw", filepath.Join(dir, "config-drive"))
+	if err != nil {
+		return nil, err
+	}
+	second.unit = 1
+	return append(disks, second), nil
+}
+
+// pad copies a small file, and fills the copy with zeros to a multiple of minDiskSize.
+func pad(from, to string) error {
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(to, content, 0o600); err != nil {
+		return err
+	}
+	return os.Truncate(to, int64(len(content)+minDiskSize-1)/minDiskSize*minDiskSize)
 }
 
 func openDisk(path string) (*disk, error) {
@@ -63,7 +93,7 @@ func openDisk(path string) (*disk, error) {
 	if info == nil { // an error with info is about the descriptor, which vSphere judges
 		return nil, err
 	}
-	return &disk{path, info.Capacity}, nil
+	return &disk{path: path, capacity: info.Capacity}, nil
 }
 
 // requireOneFile refuses a user's VMDK that names other files, whose content its conversion would give to
@@ -110,17 +140,19 @@ func qemuImg(ctx context.Context, from, to string, args ...string) ([]byte, erro
 }
 
 // importVM makes a VM on an ESXi host, and uploads its disks. After an error vCenter deletes the VM.
-func (c *cluster) importVM(ctx context.Context, config types.VirtualMachineConfigSpec, machine reference,
-	disks []*disk) (vm reference, err error) {
+func (c *cluster) importVM(ctx context.Context, plan *vmPlan) (vm reference, err error) {
 	begin := func(ctx context.Context) (*nfc.Lease, error) {
 		return object.NewResourcePool(c.client, c.pool).ImportVApp(ctx,
-			&types.VirtualMachineImportSpec{ConfigSpec: config}, object.NewFolder(c.client, c.folder),
-			object.NewHostSystem(c.client, machine))
+			&types.VirtualMachineImportSpec{ConfigSpec: plan.config}, object.NewFolder(c.client, c.folder),
+			object.NewHostSystem(c.client, plan.machine))
 	}
 	err = withLease(ctx, begin, func(info *nfc.LeaseInfo) error {
 		vm = info.Entity
-		for unit, d := range disks {
-			to, err := diskURL(info, unit)
+		for _, d := range plan.disks {
+			to, err := diskURL(info, d.unit)
+			if err != nil && len(plan.disks) == 1 { // the keys of an import may count its disks instead
+				to, err = diskURL(info, 0)
+			}
 			if err != nil {
 				return err
 			}
@@ -202,13 +234,11 @@ func (g *guest) export(ctx context.Context, path string, quiesce bool) (err erro
 	cleanup, cancel := detached(ctx)
 	defer cancel()
 	defer func() { err = cmp.Or(err, g.removeSnapshots(cleanup)) }()
-	task, err := g.vm.CreateSnapshot(ctx, snapshotName, "", false, quiesce)
+	result, err := awaitResult(ctx, "take a snapshot", func(ctx context.Context) (*object.Task, error) {
+		return g.vm.CreateSnapshot(ctx, snapshotName, "", false, quiesce)
+	})
 	if err != nil {
 		return err
-	}
-	result, err := task.WaitForResult(ctx)
-	if err != nil {
-		return fmt.Errorf("cannot take a snapshot: %w", err)
 	}
 	snapshot, _ := result.Result.(reference)
 	partial := path + ".partial"

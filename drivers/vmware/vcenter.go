@@ -33,10 +33,11 @@ const (
 // vcenter is the session of one configuration.
 type vcenter struct {
 	*config
-	logger hclog.Logger
-	soap   *soap.Client
-	places atomic.Pointer[places] // nil until they were found
-	vms    sync.Map               // instance id to the reference of its VM when it was last seen
+	logger   hclog.Logger
+	soap     *soap.Client
+	places   atomic.Pointer[places] // nil until they were found
+	vms      sync.Map               // instance id to the reference of its VM when it was last seen
+	uncached atomic.Bool            // the user lacks a right for templates
 
 	login      fencing.Locks // guards the rest; a wait for it ends with its context
 	client     *vim25.Client // nil until vCenter has answered
@@ -122,14 +123,39 @@ func (v *vcenter) translate(ctx context.Context, err error) error {
 
 // await starts a task, and waits for its end. what completes "cannot" in the error.
 func await(ctx context.Context, what string, start func(context.Context) (*object.Task, error)) error {
-	task, err := start(ctx)
-	if err == nil {
-		err = task.Wait(ctx)
-	}
+	_, err := awaitResult(ctx, what, start)
+	return err
+}
+
+// awaitResult is await for a task with a result. It waits for a VM that is busy, as with DRS or a backup.
+func awaitResult(ctx context.Context, what string,
+	start func(context.Context) (*object.Task, error)) (result *types.TaskInfo, err error) {
+	err = retryOn(ctx, &types.TaskInProgress{}, func() error {
+		task, err := start(ctx)
+		if err == nil {
+			result, err = task.WaitForResult(ctx)
+		}
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("cannot %s: %w", what, err)
+		return nil, fmt.Errorf("cannot %s: %w", what, err)
 	}
-	return nil
+	return result, nil
+}
+
+// retryOn repeats f while it fails with a type of fault, until ctx ends.
+func retryOn(ctx context.Context, transient types.BaseMethodFault, f func() error) error {
+	for pause := 250 * time.Millisecond; ; pause = min(2*pause, 15*time.Second) {
+		err := f()
+		if !fault.Is(err, transient) {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // detached returns a context that outlives ctx by at most cleanupTimeout.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/vmware/govmomi/vim25/mo"
+	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -39,12 +40,16 @@ func (d *Driver) watch(ctx context.Context) {
 	for {
 		polling, cancel := context.WithTimeout(ctx, pollTimeout)
 		err := d.call(polling, func(c *cluster) error {
-			guests, err := c.guests(polling)
+			vms, err := c.folderVMs(polling)
 			if err != nil {
 				return err
 			}
-			powers = d.announce(powers, guests)
-			return c.describe(polling, &f)
+			powers = d.announce(powers, c.guests(vms))
+			if err := c.describe(polling, &f); err != nil {
+				return err
+			}
+			f.Checks = append(f.Checks, d.sweepImages(polling, c, vms))
+			return nil
 		})
 		cancel()
 		if ctx.Err() != nil {
@@ -121,6 +126,7 @@ func (c *cluster) describe(ctx context.Context, f *driver.Fingerprint) error {
 	if err != nil {
 		return err
 	}
+	f.Checks = maintenanceChecks(store.Summary)
 	f.Inventory, f.Switches = driver.Inventory{DiskGiB: store.Summary.Capacity >> 30}, nil
 	for _, m := range machines {
 		f.Inventory.VCPUs += int(m.Summary.Hardware.NumCpuThreads)
@@ -137,4 +143,14 @@ func (c *cluster) describe(ctx context.Context, f *driver.Fingerprint) error {
 	_, _ = fmt.Sscanf(c.client.ServiceContent.About.Version, "%d.%d.%d", &major, &minor, &micro) // missing parts are 0
 	f.HypervisorVersion = major*1e6 + minor*1e3 + micro
 	return nil
+}
+
+// maintenanceChecks keeps new guests from a datastore that is in maintenance, or enters it.
+func maintenanceChecks(store types.DatastoreSummary) []driver.HostCheck {
+	mode := store.MaintenanceMode
+	if mode == "" || mode == string(types.DatastoreSummaryMaintenanceModeStateNormal) {
+		return nil
+	}
+	return []driver.HostCheck{{Name: "datastore", Text: "the datastore " + store.Name + " is in maintenance",
+		Blocks: driver.AbilityInstances}}
 }

@@ -17,10 +17,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/vmware/govmomi"
+	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/find"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
+
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 const (
@@ -37,6 +40,12 @@ const (
 	ToollessOS = "win31Guest"
 	// RefusalFile exists in the simulator's directory while transfers are to fail.
 	RefusalFile = "refuse-transfers"
+	// ThrottleFile exists there while uploads are to be slow.
+	ThrottleFile = "throttle-uploads"
+	// UploadPrefix begins the name of an empty file for each upload that has begun.
+	UploadPrefix = "upload-"
+	// FaultPrefix and a method are the name of a file with the type of fault for its next call.
+	FaultPrefix = "fault-"
 )
 
 // VCenter has the clusters DC0_C0 and DC0_C1, with two ESXi hosts each.
@@ -121,15 +130,26 @@ func (v *VCenter) Await(task *object.Task, err error) {
 	require.NoError(v.t, task.Wait(v.t.Context()))
 }
 
-// VMs returns those in Folder.
-func (v *VCenter) VMs() (vms []mo.VirtualMachine) {
+// VMs returns those in Folder, except for templates.
+func (v *VCenter) VMs() []mo.VirtualMachine { return v.children(false) }
+
+// Templates returns those in Folder.
+func (v *VCenter) Templates() []mo.VirtualMachine { return v.children(true) }
+
+func (v *VCenter) children(templates bool) (vms []mo.VirtualMachine) {
 	v.t.Helper()
 	children, err := v.Folder.Children(v.t.Context())
 	require.NoError(v.t, err)
 	for _, child := range children {
 		var vm mo.VirtualMachine
-		require.NoError(v.t, v.Admin.RetrieveOne(v.t.Context(), child.Reference(), nil, &vm))
-		vms = append(vms, vm)
+		err := v.Admin.RetrieveOne(v.t.Context(), child.Reference(), nil, &vm)
+		if fault.Is(err, &types.ManagedObjectNotFound{}) { // deleted meanwhile
+			continue
+		}
+		require.NoError(v.t, err)
+		if vm.Config.Template == templates {
+			vms = append(vms, vm)
+		}
 	}
 	return vms
 }
@@ -150,4 +170,27 @@ func (v *VCenter) RefuseTransfers() {
 // AllowTransfers undoes RefuseTransfers.
 func (v *VCenter) AllowTransfers() {
 	require.NoError(v.t, os.Remove(filepath.Join(v.dir, RefusalFile)))
+}
+
+// Throttle limits uploads to ten bytes a second, until release is called.
+func (v *VCenter) Throttle() (release func()) {
+	file := filepath.Join(v.dir, ThrottleFile)
+	require.NoError(v.t, os.WriteFile(file, nil, 0o600))
+	return func() { require.NoError(v.t, os.Remove(file)) }
+}
+
+// Uploads returns how many have begun.
+func (v *VCenter) Uploads() int { return v.Files(UploadPrefix + "*") }
+
+// Files counts the simulator's files that match a pattern. A copy of a disk has one with its name, until
+// DeleteVirtualDisk_Task removes it.
+func (v *VCenter) Files(pattern string) int {
+	names, err := filepath.Glob(filepath.Join(v.dir, pattern))
+	require.NoError(v.t, err)
+	return len(names)
+}
+
+// FailOnce makes the next call of a method fail with a type of fault, such as TaskInProgress.
+func (v *VCenter) FailOnce(method, kind string) {
+	require.NoError(v.t, atomicfile.Write(filepath.Join(v.dir, FaultPrefix+method), []byte(kind), 0o600))
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/tls"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/coder/websocket"
 	"github.com/vmware/govmomi/simulator"
@@ -60,17 +62,30 @@ func main() {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-func refusesTransfers() bool {
-	_, err := os.Stat(testvcenter.RefusalFile)
+func exists(file string) bool {
+	_, err := os.Stat(file)
 	return err == nil
 }
 
+type throttled struct{ io.Reader }
+
+func (t throttled) Read(p []byte) (int, error) {
+	if len(p) > 0 && exists(testvcenter.ThrottleFile) {
+		time.Sleep(100 * time.Millisecond) // the slow link
+		p = p[:1]
+	}
+	return t.Reader.Read(p)
+}
+
 func upload(w http.ResponseWriter, r *http.Request) {
-	content, err := io.ReadAll(r.Body)
+	if err := os.WriteFile(testvcenter.UploadPrefix+rand.Text(), nil, 0o600); err != nil {
+		log.Fatal(err)
+	}
+	content, err := io.ReadAll(throttled{r.Body})
 	if err == nil {
 		_, err = vmdk.Seek(bytes.NewReader(content))
 	}
-	if err != nil || refusesTransfers() {
+	if err != nil || exists(testvcenter.RefusalFile) {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
@@ -80,7 +95,7 @@ func upload(w http.ResponseWriter, r *http.Request) {
 }
 
 func download(w http.ResponseWriter, r *http.Request) {
-	if refusesTransfers() {
+	if exists(testvcenter.RefusalFile) {
 		http.NotFound(w, r)
 		return
 	}
@@ -114,6 +129,10 @@ func (v *vcenter) console(w http.ResponseWriter, r *http.Request) {
 
 // extend is called before each method, and may name the object that answers it.
 func (v *vcenter) extend(ctx *simulator.Context, method *simulator.Method) (mo.Reference, types.BaseMethodFault) {
+	refusal := intercept(method)
+	if refusal != nil {
+		return nil, refusal
+	}
 	switch target := ctx.Map.Get(method.This).(type) {
 	case *simulator.VirtualMachine:
 		if slices.Contains([]string{"AcquireTicket", "ShutdownGuest", "RelocateVM_Task"}, method.Name) {
@@ -129,11 +148,15 @@ func (v *vcenter) extend(ctx *simulator.Context, method *simulator.Method) (mo.R
 		ctx.WithLock(target, func() {
 			target.Config.Hardware.Device = slices.SortedFunc(slices.Values(target.Config.Hardware.Device),
 				func(a, b types.BaseVirtualDevice) int {
-					return int(a.GetVirtualDevice().Key - b.GetVirtualDevice().Key)
+					return unit(a) - unit(b)
 				})
 		})
 	}
 	return nil, nil
+}
+
+func unit(device types.BaseVirtualDevice) int {
+	return int(*cmp.Or(device.GetVirtualDevice().UnitNumber, new(int32)))
 }
 
 // destroy deletes one VM at a time, and waits for the deletion of its files. The simulator does that in the

@@ -126,7 +126,7 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 	for _, w := range resp.Instances {
 		h.keepOrigin(w)
 		st := byID[w.Instance.ID]
-		if st != nil && !w.Instance.HasMachine(runner.MachineOf(st)) {
+		if st != nil && !w.Instance.HasMachine(h.runner.MachineOf(st)) {
 			h.unrecordedMachines = true
 		}
 		errs = append(errs, h.reconcileOne(ctx, w, st, tasks[w.Instance.ID]))
@@ -279,7 +279,7 @@ func (h *Host) reconcileOne(ctx context.Context, w instances.Work, st *driver.In
 	}
 	// An operation can leave an instance active although it has recorded that the guest is off.
 	agrees := ins.VM != instances.VMActive || ins.Power == instances.PowerRunning
-	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees && ins.HasMachine(runner.MachineOf(st)) {
+	if task == nil && instances.PowerState(st.Power) == ins.Power && agrees && ins.HasMachine(h.runner.MachineOf(st)) {
 		return nil
 	}
 	if err := h.runner.Look(ctx, ins.ID); err != nil { // st may be outdated by now

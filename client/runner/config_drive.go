@@ -32,10 +32,13 @@ var definesGuest = map[instances.StepName]bool{
 	instances.StepPrepare: true, instances.StepRollback: true,
 }
 
+// forcesDrive reports whether every guest gets a config drive, because the host has no metadata service.
+func (r *Runner) forcesDrive() bool { return r.cfg.ConfigDrives != nil && r.switches != nil }
+
 // hasDrive reports whether the instance has a config drive.
 func (r *Runner) hasDrive(ins *instances.Instance) bool {
 	return r.cfg.ConfigDrives != nil &&
-		(ins.ConfigDrive || r.switches != nil || ins.ImageProps["img_config_drive"] == "mandatory")
+		(ins.ConfigDrive || r.forcesDrive() || ins.ImageProps["img_config_drive"] == "mandatory")
 }
 
 // prepareDrive provides the config drive for a step. A new root disk gets a new drive. A migration

@@ -496,7 +496,7 @@ func (r *Runner) Look(ctx context.Context, id structs.InstanceID) error {
 	// With the lock held, so that an operation that begins now reports its outcome after this
 	// state.
 	r.cfg.Sync(instances.InstanceSync{InstanceID: id, Generation: st.Generation, Power: instances.PowerState(st.Power),
-		Reason: st.Reason, Machine: MachineOf(st)})
+		Reason: st.Reason, Machine: r.MachineOf(st)})
 	return nil
 }
 

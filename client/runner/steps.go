@@ -286,7 +286,7 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err != nil {
 		return instances.PowerNoState, err
 	}
-	j.machine = MachineOf(st)
+	j.machine = j.r.MachineOf(st)
 	return instances.PowerState(st.Power), nil
 }
 
@@ -325,12 +325,13 @@ func (j *job) redefine(ctx context.Context) error {
 	return j.supplySecrets(ctx, j.spec())
 }
 
-// MachineOf returns what the driver has chosen for a guest, or nil if it has reported nothing.
-func MachineOf(st *driver.InstanceStatus) *instances.Machine {
-	if st.HypervisorName == "" && st.MachineType == "" {
+// MachineOf returns what the host and its driver have chosen for a guest, or nil if that is nothing.
+func (r *Runner) MachineOf(st *driver.InstanceStatus) *instances.Machine {
+	m := instances.Machine{Name: st.HypervisorName, Type: st.MachineType, ConfigDrive: r.forcesDrive()}
+	if m == (instances.Machine{}) {
 		return nil
 	}
-	return &instances.Machine{Name: st.HypervisorName, Type: st.MachineType}
+	return &m
 }
 
 // startOrRecover starts the guest. If the hypervisor has lost its definition, it is defined again
@@ -456,7 +457,7 @@ func stepRebuild(ctx context.Context, j *job) (instances.PowerState, error) {
 		}
 		return j.power(ctx), err
 	}
-	j.machine = MachineOf(st)
+	j.machine = j.r.MachineOf(st)
 	return instances.PowerState(st.Power), nil
 }
 

@@ -338,7 +338,7 @@ func nodeColumn(i *instances.Instance, rd state.Reader) (string, bool) {
 
 // ConfigDriveText returns Nova's text for whether an instance has a config drive.
 func ConfigDriveText(i *instances.Instance) string {
-	if i.ConfigDrive {
+	if i.HasConfigDrive() {
 		return "True"
 	}
 	return ""

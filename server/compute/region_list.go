@@ -69,7 +69,7 @@ func foreignOf(rd state.Reader, i *instances.Instance) *Foreign {
 	f := &Foreign{Columns: map[string]string{}, Instance: &instances.Instance{ID: i.ID, Num: i.Num,
 		ProjectID: i.ProjectID, UserID: i.UserID, Name: i.Name, Hostname: i.Hostname, Description: i.Description,
 		LaunchIndex: i.LaunchIndex, VM: i.VM, Task: i.Task, Power: i.Power, Progress: i.Progress, ImageID: i.ImageID,
-		Flavor: instances.Flavor{ID: i.Flavor.ID}, KeyName: i.KeyName, ConfigDrive: i.ConfigDrive, Host: i.Host,
+		Flavor: instances.Flavor{ID: i.Flavor.ID}, KeyName: i.KeyName, ConfigDrive: i.HasConfigDrive(), Host: i.Host,
 		ImageProps: map[string]string{"kernel_id": i.ImageProps["kernel_id"], "ramdisk_id": i.ImageProps["ramdisk_id"]},
 		AccessIPv4: i.AccessIPv4, AccessIPv6: i.AccessIPv6, DiskConfig: i.DiskConfig, Zone: ZoneOf(i), Locked: i.Locked,
 		LockedBy: i.LockedBy, CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, LaunchedAt: i.LaunchedAt,

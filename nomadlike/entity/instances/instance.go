@@ -224,6 +224,13 @@ func (i *Instance) enterState(r state.Reader) {
 type Machine struct {
 	Name string `codec:"n,omitempty"` // in the hypervisor; "" is Instance.NumberedName
 	Type string `codec:"t,omitempty"` // version of the virtual hardware, which later guests keep
+	// ConfigDrive is set if the host gives every guest a config drive.
+	ConfigDrive bool `codec:"cd,omitempty" since:"16,drop"`
+}
+
+// HasConfigDrive reports whether the instance has asked for a config drive, or has got one from its host.
+func (i *Instance) HasConfigDrive() bool {
+	return i.ConfigDrive || (i.Machine != nil && i.Machine.ConfigDrive)
 }
 
 // NumberedName returns the name that drivers are asked to give the guest, as Nova's default

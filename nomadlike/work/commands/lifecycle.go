@@ -53,7 +53,7 @@ var UserDataSet = fsm.RegisterOnce(526, "instance-user-data",
 			return fsm.None{}, err
 		case ins.VM != instances.VMStopped || ins.Task != instances.TaskNone:
 			return fsm.None{}, errNotStopped
-		case ins.ConfigDrive:
+		case ins.HasConfigDrive():
 			return fsm.None{}, structs.Errorf(structs.KindNotSupported, "The instance has a config drive, which would "+
 				"keep the old user data. Replace the instance instead.")
 		}

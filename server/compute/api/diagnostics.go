@@ -93,7 +93,7 @@ func diagnosticsView(rd state.Reader, ins *instances.Instance, d *instances.Diag
 	}
 	return map[string]any{"state": d.State, "driver": driver, "hypervisor": hypervisor, "hypervisor_os": nil,
 		"uptime":       d.UptimeSeconds,
-		"config_drive": ins.ConfigDrive, "num_cpus": len(cpus), "num_disks": len(disks), "num_nics": len(nics),
+		"config_drive": ins.HasConfigDrive(), "num_cpus": len(cpus), "num_disks": len(disks), "num_nics": len(nics),
 		"cpu_details": cpus, "disk_details": disks,
 		"nic_details": nics, "memory_details": map[string]int64{"maximum": d.MemoryMaxMiB, "used": d.MemoryUsedMiB}}
 }

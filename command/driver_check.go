@@ -10,7 +10,9 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/drivermanager"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/drivers"
@@ -18,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/local"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/probe"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -34,10 +37,11 @@ func init() {
 			prose: "Starts a driver's program, gives it its settings, and asks what an agent asks\nbefore it uses " +
 				"a driver. Prints what the driver can do and what is wrong with it.\n" +
 				"PROGRAM is a path or the name of a built-in driver. No existing guest is\ntouched. With problems " +
-				"the exit code is 1.\n\nFor hyperv it then tries, on a healthy host, the answers that the driver " +
-				"expects\nof Hyper-V. That takes some minutes, and makes and removes small virtual machines\nnamed " +
-				probe.Prefix + "*. Run one such check at a time. If an assumption is wrong,\nthe exit code is 1: " +
-				"please report the output as a bug.",
+				"the exit code is 1.\n\nFor hyperv it then has the driver create, snapshot and destroy guests " +
+				"on a private\nswitch. If that fails, the exit code is 1: please report the output as a bug. " +
+				"It\nalso notes where Hyper-V differs from the simulator. All that takes some minutes,\nand makes " +
+				"and removes small virtual machines named " + probe.Prefix + "* and\n" + probe.GuestName +
+				". Run one such check at a time.",
 		}
 	})
 }
@@ -94,16 +98,28 @@ func (c *driverCheck) finish(ctx context.Context, s *session, program string, re
 }
 
 func (c *driverCheck) probe(ctx context.Context, report *driverReport) error {
+	settings, err := c.settings(hyperv.Name)
+	if err != nil {
+		return err
+	}
 	service, machine, err := c.connect()
 	if err != nil {
 		return err
 	}
 	defer service.Close()
-	report.Probe, err = probe.Run(ctx, service, machine, c.tempDir)
-	if n := report.Probe.Count(probe.Wrong); n > 0 {
-		report.Problems = append(report.Problems, "Hyper-V contradicts "+count(n, "assumption")+" of the driver")
+	report.Probe, err = probe.Run(ctx, service, machine,
+		probe.Config{TempDir: c.tempDir, Settings: settings, WriteConfigDrive: writeProbeDrive})
+	for _, result := range report.Probe.Driver {
+		if result.Outcome != probe.Confirmed {
+			report.Problems = append(report.Problems, result.Step+": "+printable(result.Seen))
+		}
 	}
 	return err
+}
+
+func writeProbeDrive(path string) error {
+	files := []guestdata.File{{Path: "openstack/latest/meta_data.json", Body: []byte("{}")}}
+	return configdrive.Write(path, configdrive.ISO9660, files, time.Now())
 }
 
 func (c *driverCheck) settings(name string) (json.RawMessage, error) {
@@ -145,9 +161,13 @@ func writeReport(w io.Writer, r *driverReport) {
 		details(w, append(rows, [][2]string{{"Windows", p.Windows}, {"Assumptions", fmt.Sprintf(
 			"%d confirmed, %d wrong, %d not reached", p.Count(probe.Confirmed), p.Count(probe.Wrong),
 			p.Count(probe.NotReached))}}...))
-		for _, result := range p.Results {
+		for _, result := range slices.Concat(p.Results, p.Driver) {
 			fmt.Fprintf(w, "%-11s  %s: assumed %s; seen %s\n", result.Outcome, result.Step, result.Assumed,
 				printable(result.Seen))
+		}
+		if p.Count(probe.Wrong) > 0 {
+			fmt.Fprintf(w, "Note: Hyper-V contradicts %s of the simulator. Please report this output.\n",
+				count(p.Count(probe.Wrong), "assumption"))
 		}
 	}
 	for _, p := range r.Problems {

@@ -85,13 +85,18 @@ func TestDriverCheckProbesHyperV(t *testing.T) {
 
 		host.Inject(simulator.Fault{Kind: simulator.ReturnCode, Method: "InitiateShutdown"})
 		out, err = finish(t.Context(), "hyperv", true)
-		require.Equal(t, exitError(ExitFailed), err)
+		require.NoError(t, err, "a wrong assumption is a note")
 		var report driverReport
 		require.NoError(t, json.Unmarshal([]byte(out), &report))
-		require.Equal(t, []string{"Hyper-V contradicts one assumption of the driver"}, report.Problems)
+		require.Empty(t, report.Problems)
 		require.Contains(t, report.Probe.Results, probe.Result{
 			Step: "shut down a VM without a guest", Outcome: probe.Wrong, Assumed: "code 32780", Seen: "code 32768",
 		})
+
+		host.Inject(simulator.Fault{Kind: simulator.ReturnCode, Method: "AddFeatureSettings", Code: 32773})
+		out, err = finish(t.Context(), "hyperv", false)
+		require.Equal(t, exitError(ExitFailed), err)
+		require.Contains(t, out, "Problem: create, snapshot and destroy a guest of generation 1: create failed")
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

@@ -27,7 +27,14 @@ const (
 	inbound, outbound = 1, 2
 	allow, deny       = 1, 2
 	anything          = "ANY"
-	tcp, udp, icmpv6  = 6, 17, 58
+	tcp, udp          = 6, 17
+	icmp, icmpv6      = 1, 58
+)
+
+// Seconds after which Hyper-V forgets an idle flow of a stateful ACL, and drops its answers.
+const (
+	idleTCP = uint16(65535) // the most that it takes
+	idleUDP = uint16(300)   // as RFC 4787 recommends
 )
 
 // maxACLs limits the ACLs of one port. Each needs a weight of its own, of which there are 65535.
@@ -50,15 +57,37 @@ func (a acl) canonical() acl {
 	for _, text := range []*string{&a.Protocol, &a.LocalPort, &a.RemotePort, &a.LocalIPAddress, &a.RemoteIPAddress} {
 		*text = strings.ToUpper(cmp.Or(*text, anything))
 	}
+	a.LocalIPAddress, a.RemoteIPAddress = bare(a.LocalIPAddress), bare(a.RemoteIPAddress)
 	return a
+}
+
+// bare removes the length from the prefix of a single address, because Hyper-V refuses /128.
+func bare(prefix string) string {
+	if p, err := netip.ParsePrefix(prefix); err == nil && p.IsSingleIP() {
+		prefix, _, _ = strings.Cut(prefix, "/")
+	}
+	return prefix
+}
+
+// tooLong reports whether a prefix exceeds the 40 characters of an ACL's address, as /113 to /127 can.
+func tooLong(p netip.Prefix) bool { return len(bare(p.String())) > 40 }
+
+func (a *acl) idleTimeout() uint16 {
+	if a.Protocol == "TCP" {
+		return idleTCP
+	}
+	return idleUDP
 }
 
 func (a *acl) settings(weight uint16) wmi.Settings {
 	values := wmi.Values{"Direction": a.Direction, "Action": a.Action, "Protocol": a.Protocol, "Weight": weight,
 		"LocalIPAddress": a.LocalIPAddress, "RemoteIPAddress": a.RemoteIPAddress, "Stateful": a.Stateful,
 		"LocalPort": a.LocalPort, "RemotePort": a.RemotePort}
-	if a.Protocol != "TCP" && a.Protocol != "UDP" && a.Protocol != anything {
-		values["LocalPort"], values["RemotePort"] = "", ""
+	if a.Protocol == strconv.Itoa(icmp) || a.Protocol == strconv.Itoa(icmpv6) { // as networking-hyperv sends it
+		values["LocalPort"] = ""
+	}
+	if a.Stateful {
+		values["IdleSessionTimeout"] = a.idleTimeout()
 	}
 	return wmi.Settings{Class: aclClass, Values: values}
 }
@@ -69,6 +98,8 @@ func aclsOf(f *driver.PortFilter) (all []acl, omitted int) {
 	if f == nil {
 		return nil, 0
 	}
+	addresses := slices.DeleteFunc(slices.Clone(f.Addresses), tooLong)
+	omitted = len(f.MACs) + len(f.Addresses) - len(addresses)
 	seen := map[acl]bool{}
 	add := func(a acl) {
 		if a = a.canonical(); !seen[a] && len(all) <= maxACLs {
@@ -77,12 +108,13 @@ func aclsOf(f *driver.PortFilter) (all []acl, omitted int) {
 	}
 	add(acl{Direction: inbound, Action: deny})
 	add(acl{Direction: outbound, Action: deny})
-	for _, r := range slices.Concat(neighbourRules(f.Addresses), f.Rules) {
+	for _, r := range slices.Concat(neighbourRules(addresses), f.Rules) {
 		if len(all) > maxACLs {
 			break
 		}
 		hasPorts := r.PortMin != 0 || r.PortMax != 0
-		if r.ICMPType != nil || r.ICMPCode != nil || hasPorts && r.Protocol != tcp && r.Protocol != udp {
+		otherPorts := hasPorts && r.Protocol != tcp && r.Protocol != udp
+		if r.ICMPType != nil || r.ICMPCode != nil || otherPorts || tooLong(r.Remote) {
 			omitted++
 			continue
 		}
@@ -96,14 +128,14 @@ func aclsOf(f *driver.PortFilter) (all []acl, omitted int) {
 				add(a)
 				continue
 			}
-			for _, own := range f.Addresses { // so the guest can send, and answer, from no other address
+			for _, own := range addresses { // so the guest can send, and answer, from no other address
 				if a.LocalIPAddress = own.String(); own.Addr().Is4() == r.Remote.Addr().Is4() {
 					add(a)
 				}
 			}
 		}
 	}
-	return all, omitted + len(f.MACs)
+	return all, omitted
 }
 
 func aclOf(r *driver.FilterRule, protocol int) acl {
@@ -152,8 +184,8 @@ func (g *guest) defineACLs(ctx context.Context, port *nic, i *driver.Interface) 
 	}
 	old, err := features[struct {
 		acl
-		Path   wmi.Path `wmi:"path"`
-		Weight uint16
+		Path                       wmi.Path `wmi:"path"`
+		Weight, IdleSessionTimeout uint16
 	}](ctx, g, port, aclClass)
 	if err != nil {
 		return err
@@ -164,10 +196,15 @@ func (g *guest) defineACLs(ctx context.Context, port *nic, i *driver.Interface) 
 	}
 	var stale []wmi.Path
 	for _, o := range old {
-		if taken[o.Weight] = true; !missing[o.canonical()] {
+		taken[o.Weight] = true
+		a := o.canonical()
+		// An older driver has set no timeout. A replacement may end flows, so it waits until the guest is off.
+		outdated := a.Stateful && o.IdleSessionTimeout != a.idleTimeout() && g.isOff() == nil
+		if missing[a] && !outdated {
+			delete(missing, a)
+		} else {
 			stale = append(stale, o.Path)
 		}
-		delete(missing, o.canonical())
 	}
 	var added []wmi.Settings
 	next := map[uint16]uint16{}
@@ -184,7 +221,7 @@ func (g *guest) defineACLs(ctx context.Context, port *nic, i *driver.Interface) 
 	if omitted > 0 && len(added)+len(stale) > 0 {
 		g.log.Warn("rules that Hyper-V cannot express pass nothing", "port_id", i.ID, "rules", omitted)
 	}
-	if err := g.addFeatures(ctx, port, added...); err != nil {
+	if err := g.addFeatures(ctx, port, len(old), added...); err != nil {
 		return err
 	}
 	return cmp.Or(g.removeFeatures(ctx, stale...), tooMany)

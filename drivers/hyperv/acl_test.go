@@ -39,7 +39,10 @@ func decide(acls []wmi.Values, p packet) (best wmi.Values) {
 			return strings.TrimPrefix(s, anything)
 		}
 		within := func(key string, addr netip.Addr) bool {
-			return text(key) == "" || netip.MustParsePrefix(text(key)).Contains(addr)
+			if strings.Contains(text(key), "/") {
+				return netip.MustParsePrefix(text(key)).Contains(addr)
+			}
+			return text(key) == "" || netip.MustParseAddr(text(key)) == addr
 		}
 		ports := strings.Split(text(portKey), "-")
 		low, _ := strconv.Atoi(ports[0])
@@ -182,4 +185,48 @@ func TestTooManyACLs(t *testing.T) {
 	}
 	all, _ := aclsOf(f)
 	require.Len(t, all, maxACLs+1, "the product of rules and addresses is not built")
+}
+
+func TestLongAddressesInACLs(t *testing.T) {
+	t.Parallel()
+	const long = "2001:1db8:1111:2222:f816:3eff:fe11:2200"
+	l := newLab(t, simulator.Config{}).start()
+	spec, nic := l.spec(), newInterface(t)
+	one, many := netip.MustParsePrefix(long+"/128"), netip.MustParsePrefix(long+"/120")
+	nic.SwitchPort.Filter = &driver.PortFilter{Addresses: []netip.Prefix{one, many},
+		Rules: []driver.FilterRule{{Protocol: tcp, Remote: one}, {Protocol: udp, Remote: many}}}
+	spec.Interfaces = []driver.Interface{nic}
+	acls := l.values(l.create(spec), aclClass)
+	require.EqualValues(t, allow, decide(acls, packet{false, tcp, 1, one.Addr(), one.Addr()})["Action"])
+	require.EqualValues(t, deny, decide(acls, packet{false, udp, 1, one.Addr(), one.Addr()})["Action"])
+	_, omitted := aclsOf(nic.SwitchPort.Filter)
+	require.Equal(t, 2, omitted)
+}
+
+// TestACLsOfFirstRelease wants them untouched while connections may depend on them.
+func TestACLsOfFirstRelease(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	spec, nic := l.spec(), newInterface(t)
+	nic.SwitchPort.Filter.Rules = nil
+	spec.Interfaces = []driver.Interface{nic}
+	g := l.guest(l.create(spec))
+	port, err := first(devices[object](l.ctx(), g, connection.class))
+	require.NoError(t, err)
+	for i, protocol := range []string{"TCP", "UDP"} {
+		old := wmi.Values{"Direction": uint8(outbound), "Action": uint8(allow), "Protocol": protocol, "Stateful": true,
+			"Weight": uint16(30100 + i), "LocalIPAddress": "192.0.2.7/32", "RemoteIPAddress": "0.0.0.0/0"}
+		require.NoError(t, g.do(l.ctx(), systemService, "AddFeatureSettings", wmi.Values{
+			"AffectedConfiguration": port.Path, "FeatureSettings": []wmi.Settings{{Class: aclClass, Values: old}}}))
+	}
+	before := l.values(spec, aclClass)
+	nic.SwitchPort.Filter.Rules = []driver.FilterRule{{Protocol: tcp, Remote: anyIPv4}}
+	require.NoError(t, l.update(spec, nic))
+	require.Equal(t, before[:3], l.values(spec, aclClass), "only the revoked one goes")
+
+	require.NoError(t, l.reboot(spec))
+	after := l.values(spec, aclClass)
+	require.Len(t, after, 3)
+	require.Subset(t, after[2], wmi.Values{"LocalIPAddress": "192.0.2.7", "IdleSessionTimeout": uint64(65535)})
+	require.Equal(t, acl{LocalIPAddress: "fe80::7"}.canonical(), acl{LocalIPAddress: "FE80::7/128"}.canonical())
 }

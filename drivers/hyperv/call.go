@@ -2,7 +2,6 @@ package hyperv
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -141,29 +140,17 @@ func (h *host) run(ctx context.Context, path wmi.Path, method string, args wmi.V
 	return out, j.failure(method)
 }
 
-// busyAttempts is how often a call is made that Hyper-V refuses because of another job.
-const busyAttempts = 6
-
-// whileBusy repeats f for about six seconds while it fails with ErrConflict.
-func whileBusy(ctx context.Context, f func() error) error {
-	for attempt := 1; ; attempt++ {
-		err := f()
-		if !errors.Is(err, driver.ErrConflict) || attempt == busyAttempts {
-			return err
-		}
-		if !wait.Sleep(ctx, 100*time.Millisecond<<attempt) {
-			return ctx.Err()
-		}
-	}
-}
-
 // ask runs a method of one of Hyper-V's services, and returns its out parameters.
 func (h *host) ask(ctx context.Context, service, method string, args wmi.Values) (out wmi.Values, _ error) {
 	path, err := h.service(ctx, service)
 	if err != nil {
 		return nil, err
 	}
-	err = whileBusy(ctx, func() error {
+	again := isBusy
+	if service == systemService {
+		again = isTransient
+	}
+	err = retry(ctx, again, func() error {
 		out, err = h.run(ctx, path, method, args)
 		return err
 	})

@@ -26,7 +26,7 @@ type dying struct {
 	left *atomic.Int32
 }
 
-var errDead = errors.New("the driver is dead")
+var errDead = fmt.Errorf("the driver is dead: %w", context.DeadlineExceeded) // which it does not retry
 
 func (d dying) change(do func() error) error {
 	left := d.left.Add(-1)
@@ -195,7 +195,7 @@ func (l *lab) requireAsRecorded(spec *driver.InstanceSpec) {
 		}
 	}
 	for class, each := range map[string]int{adapter.class: 1, connection.class: 1, vlanClass: 1, securityClass: 1,
-		aclClass: 5} {
+		aclClass: 8} {
 		require.Len(t, l.values(spec, class), each*len(g.record.Interfaces), class)
 	}
 }

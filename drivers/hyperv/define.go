@@ -25,8 +25,6 @@ const (
 )
 
 var (
-	processors     = resource{processorClass, 3, "Microsoft:Hyper-V:Processor"}
-	memory         = resource{memoryClass, 4, "Microsoft:Hyper-V:Memory"}
 	ideController  = resource{deviceClass, 5, "Microsoft:Hyper-V:Emulated IDE Controller"}
 	scsiController = resource{deviceClass, 6, "Microsoft:Hyper-V:Synthetic SCSI Controller"}
 	dvdDrive       = resource{deviceClass, 16, "Microsoft:Hyper-V:Synthetic DVD Drive"}
@@ -72,6 +70,9 @@ func (s *setting) has(values wmi.Values) bool {
 func (s *setting) changed(values wmi.Values) wmi.Settings {
 	values = maps.Clone(values)
 	values["InstanceID"] = s.InstanceID
+	if number, ok := s.Values["ResourceType"].(uint64); ok { // a device also needs its kind
+		values["ResourceType"], values["ResourceSubType"] = uint16(number), s.Values["ResourceSubType"]
+	}
 	return wmi.Settings{Class: s.Class, Values: values}
 }
 
@@ -80,8 +81,12 @@ func (g *guest) set(ctx context.Context, s *setting, values wmi.Values) error {
 	if s.has(values) {
 		return nil
 	}
-	return g.do(ctx, systemService, "ModifyResourceSettings",
+	err := g.do(ctx, systemService, "ModifyResourceSettings",
 		wmi.Values{"ResourceSettings": []wmi.Settings{s.changed(values)}})
+	if err == nil {
+		maps.Copy(s.Values, values)
+	}
+	return err
 }
 
 // setVM is set for the virtual machine itself.
@@ -101,12 +106,13 @@ func (g *guest) define(ctx context.Context) error {
 		}
 		g.vm = nil
 	}
-	sizes := g.defineSizes
 	if g.vm == nil {
-		sizes = func(ctx context.Context) error { return g.createVM(ctx, subtype) }
+		if err := g.createVM(ctx, subtype); err != nil {
+			return err
+		}
 	}
 	for _, step := range []func(context.Context) error{
-		sizes, g.defineDrives, g.defineSerialPort, g.defineInterfaces, g.defineFirmware,
+		g.defineSizes, g.defineDrives, g.defineSerialPort, g.defineInterfaces, g.defineFirmware,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -135,10 +141,8 @@ func (g *guest) createVM(ctx context.Context, subtype string) error {
 	if uuid.Validate(g.id) == nil {
 		values["BIOSGUID"] = "{" + g.id + "}"
 	}
-	w := g.record.Hardware
 	if err := g.do(ctx, systemService, "DefineSystem", wmi.Values{
-		"SystemSettings":   wmi.Settings{Class: settingsClass, Values: values},
-		"ResourceSettings": []wmi.Settings{processors.with(w.processors()), memory.with(w.memory())},
+		"SystemSettings": wmi.Settings{Class: settingsClass, Values: values},
 	}); err != nil {
 		return err
 	}
@@ -185,11 +189,7 @@ func (g *guest) defineSerialPort(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	values := wmi.Values{"Connection": []string{pipeOf(g.id)}}
-	if err := g.set(ctx, &com1, values); err == nil || ctx.Err() != nil {
-		return err
-	}
-	return g.set(ctx, &com1, values) // Hyper-V is known to fail at the first attempt
+	return g.set(ctx, &com1, wmi.Values{"Connection": []string{pipeOf(g.id)}})
 }
 
 // defineFirmware sets the boot order and secure boot, and the note that shows the user's name.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
@@ -23,11 +25,13 @@ func fileName(role, version string, cd bool) string {
 	return role + "-" + digest(version) + ".vhdx"
 }
 
-// newDisk returns the settings of a VHDX file that grows as it is written.
+// newDisk returns the settings of a VHDX file that grows as it is written. Hyper-V wants the sizes
+// of blocks and sectors named; 0 is its default.
 func newDisk(path string) wmi.Settings {
 	const dynamic, vhdx = uint16(3), uint16(3)
 	return wmi.Settings{Class: "Msvm_VirtualHardDiskSettingData",
-		Values: wmi.Values{"Path": path, "Type": dynamic, "Format": vhdx}}
+		Values: wmi.Values{"Path": path, "Type": dynamic, "Format": vhdx, "MaxInternalSize": uint64(0),
+			"BlockSize": uint32(0), "LogicalSectorSize": uint32(0), "PhysicalSectorSize": uint32(0)}}
 }
 
 func (h *host) createDisk(ctx context.Context, disk wmi.Settings) error {
@@ -86,13 +90,17 @@ func (g *guest) imageDrive(ctx context.Context, role string, image *driver.Image
 	case !exists(image.Path):
 		return d, unavailable("the file %s of image %s is missing", image.Path, image.ID)
 	case d.CD:
-		return d, g.copyFile(ctx, image.Path, g.file(d.File))
+		return d, g.awaitConversion(ctx, g.file(d.File), func(ctx context.Context) error {
+			return g.copyFile(ctx, image.Path, g.file(d.File))
+		})
 	case qemuFormats[image.Format] == "":
 		return d, invalid("invalid format %q of image %s (want vhdx or vhd)", image.Format, image.ID)
 	case image.Properties["instance_uuid"] == g.id:
 		// The snapshot of a shelved instance is deleted next, and no other host could make a parent of it.
-		return d, g.produce(ctx, g.file(d.File), func(draft string) error {
-			return g.convert(ctx, image.Path, image.Format, draft, "vhdx")
+		return d, g.awaitConversion(ctx, g.file(d.File), func(ctx context.Context) error {
+			return g.produce(ctx, g.file(d.File), func(draft string) error {
+				return g.convert(ctx, image.Path, image.Format, draft, "vhdx")
+			})
 		})
 	}
 	d.Parent = parentOf(image)
@@ -105,6 +113,27 @@ func (g *guest) imageDrive(ctx context.Context, role string, image *driver.Image
 		disk.Values["Type"], disk.Values["ParentPath"] = differencing, g.parentFile(d.Parent)
 		return g.createDisk(ctx, disk)
 	})
+}
+
+// imageDriveFor is imageDrive for the guest's next record. The old guest runs meanwhile, so the lease can
+// stop it, and r takes over the changes of its filters.
+func (g *guest) imageDriveFor(ctx context.Context, r *record, role string, image *driver.Image) (d drive, err error) {
+	if g.vm == nil {
+		return g.imageDrive(ctx, role, image)
+	}
+	before := g.record
+	err = g.aside(ctx, func() (err error) {
+		d, err = g.imageDrive(ctx, role, image)
+		return err
+	})
+	r.Interfaces = slices.Clone(r.Interfaces)
+	for n, i := range g.record.Interfaces {
+		at := r.interfaceIndex(i.ID)
+		if at >= 0 && !reflect.DeepEqual(i, before.Interfaces[n]) {
+			r.Interfaces[at] = withFilterOf(r.Interfaces[at], i)
+		}
+	}
+	return d, err
 }
 
 func isCD(image *driver.Image) bool { return image.DiskFormat == "iso" || image.Format == "iso" }
@@ -131,7 +160,7 @@ func (g *guest) makeRoot(ctx context.Context, r *record, spec *driver.InstanceSp
 			}
 		}
 	}
-	return r.putMade(g.imageDrive(ctx, role, image))
+	return r.putMade(g.imageDriveFor(ctx, r, role, image))
 }
 
 // putMade puts a drive whose file was made without an error.

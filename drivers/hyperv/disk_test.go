@@ -220,3 +220,38 @@ func TestInstancesDirStaysWithItsGuests(t *testing.T) {
 	require.NoError(t, l.d.Destroy(l.ctx(), &driver.DestroyRequest{InstanceRef: *next(spec), DestroyDisks: true}))
 	require.NoError(t, l.d.Configure(l.ctx(), moved))
 }
+
+func TestSnapshotWithoutIntegrationServices(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		for _, volumes := range [][]driver.Volume{nil, {l.storage.lun("a", 1)}} {
+			spec := l.spec()
+			spec.Volumes = volumes
+			l.sim.SetGuest(namePrefix+spec.InstanceID, simulator.NoIntegrationServices)
+			req := &driver.SnapshotRequest{InstanceRef: *next(l.create(spec)), Path: filepath.Join(t.TempDir(), "s"),
+				Format: "vhdx"}
+			require.NoError(t, l.d.Snapshot(l.ctx(), req))
+			req.Quiesce = true
+			require.ErrorContains(t, l.d.Snapshot(l.ctx(), req), "integration services")
+			l.requireAsRecorded(spec)
+			l.destroy(spec)
+		}
+	})
+}
+
+func TestBackupDuringASnapshotKeepsItsCheckpoint(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		spec := l.spec()
+		spec.Volumes = []driver.Volume{l.storage.lun("a", 1)}
+		g := l.guest(l.create(spec))
+		for range 2 { // a backup program makes the same call
+			require.NoError(t, g.createCheckpoint(l.ctx(), false))
+		}
+		for range 2 {
+			require.ErrorContains(t, g.withoutCheckpoints(l.ctx()), "has the checkpoint")
+		}
+		left, err := list[object](l.ctx(), g.host, settingsClass,
+			begins("VirtualSystemType", "Microsoft:Hyper-V:Snapshot:"))
+		require.NoError(t, err)
+		require.Len(t, left, 1)
+	})
+}

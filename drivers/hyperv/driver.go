@@ -82,6 +82,8 @@ type host struct {
 	watcher  watcher
 	facts    facts
 	parents  lastUse
+
+	conversions conversions
 }
 
 // Configure reads the settings and prepares the folders. Hyper-V need not work yet: the fingerprint
@@ -159,6 +161,7 @@ func (h *host) stop() {
 	h.cancel()
 	h.work.Wait()
 	h.closeConsoles()
+	h.endConversions("")
 }
 
 // Close ends the driver's goroutines and streams. Guests run on.

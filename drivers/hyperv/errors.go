@@ -85,11 +85,20 @@ var meanings = map[uint32]struct {
 	32778: {driver.KindExhausted, "out of memory"},
 }
 
+// unexplained wraps a failure of a method whose code has no meaning.
+type unexplained struct{ error }
+
+func (u unexplained) Unwrap() error { return u.error }
+
 // codeError returns the error for a code. detail is a job's own text, in the language of the host.
 func codeError(method string, code uint32, detail string) error {
-	m := meanings[code]
-	return driver.Errorf(cmp.Or(m.kind, driver.KindInternal), "Hyper-V failed at %s: %s (code %d)", method,
+	m, known := meanings[code]
+	err := driver.Errorf(cmp.Or(m.kind, driver.KindInternal), "Hyper-V failed at %s: %s (code %d)", method,
 		cmp.Or(detail, m.text, "no reason given"), code)
+	if !known {
+		return unexplained{err}
+	}
+	return err
 }
 
 // fileError gives an error of the file system a kind.

@@ -172,8 +172,10 @@ func (h *host) checkSwitches(ctx context.Context, f *driver.Fingerprint) driver.
 }
 
 func (h *host) checkMigration(ctx context.Context) driver.HostCheck {
-	return outcome("migration", "live migration is on", h.migrates(ctx), "", "Enable-VMMigration\n"+
-		"Set-VMHost -VirtualMachineMigrationAuthenticationType Kerberos -UseAnyNetworkForMigration $true")
+	return outcome("migration", "live migration is on; the rights of other hosts are not checked", h.migrates(ctx), "",
+		"# Join a domain, and "+needsDelegation+".\nEnable-VMMigration\n"+
+			"Set-VMHost -VirtualMachineMigrationAuthenticationType Kerberos -UseAnyNetworkForMigration $true\n"+
+			"# For each other host: "+admitCommand(`DOMAIN\HOST$`))
 }
 
 // checkISCSI wants an initiator, and that Windows mounts no file system of a user's volume.

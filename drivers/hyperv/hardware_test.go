@@ -74,7 +74,7 @@ func TestRefusedSpecsLeaveNothing(t *testing.T) {
 		"at most 10000":               keys("quota:cpu_shares=4294967396"),
 		"separate kernel":             func(s *driver.InstanceSpec) { s.Kernel = s.Image },
 		"neither an image":            func(s *driver.InstanceSpec) { s.Image = nil },
-		"at most 8":                   func(s *driver.InstanceSpec) { s.Interfaces = make([]driver.Interface, 9) },
+		"at most 64":                  func(s *driver.InstanceSpec) { s.Interfaces = make([]driver.Interface, 65) },
 		"does not fit into":           func(s *driver.InstanceSpec) { s.Image = &driver.Image{VirtualSize: 2 << 30} },
 		"cannot format": func(s *driver.InstanceSpec) {
 			s.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1, FileSystem: "xfs"}}

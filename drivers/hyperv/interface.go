@@ -3,6 +3,7 @@ package hyperv
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"reflect"
@@ -13,7 +14,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-const maxInterfaces = 8
+// maxInterfaces is the limit since Windows Server 2019.
+const maxInterfaces = 64
 
 var errTooManyInterfaces = invalid("a guest on Hyper-V has at most %d network interfaces", maxInterfaces)
 
@@ -132,7 +134,8 @@ func (g *guest) definePort(ctx context.Context, port *nic, i *driver.Interface) 
 			return err
 		}
 	}
-	if err := g.defineFeatures(ctx, port, i); err != nil || i.SwitchPort.Down {
+	err := retry(ctx, isLostFeature, func() error { return g.defineFeatures(ctx, port, i) })
+	if err != nil || i.SwitchPort.Down {
 		return err
 	}
 	return g.set(ctx, &port.setting, wmi.Values{"EnabledState": portUp})
@@ -151,12 +154,32 @@ func features[T any](ctx context.Context, g *guest, port *nic, class string) ([]
 	return list[T](ctx, g.host, class, begins("InstanceID", port.InstanceID))
 }
 
-func (g *guest) addFeatures(ctx context.Context, port *nic, all ...wmi.Settings) error {
+// lostFeature wraps the error for a feature that Hyper-V has reported as added, and lacks.
+type lostFeature struct{ error }
+
+func (l lostFeature) Unwrap() error { return l.error }
+
+func isLostFeature(err error) bool {
+	_, lost := errors.AsType[lostFeature](err)
+	return lost
+}
+
+// addFeatures adds features of one class, and reads them back. had is how many of that class the port has.
+func (g *guest) addFeatures(ctx context.Context, port *nic, had int, all ...wmi.Settings) error {
 	if len(all) == 0 {
 		return nil
 	}
-	return g.do(ctx, systemService, "AddFeatureSettings",
+	err := g.do(ctx, systemService, "AddFeatureSettings",
 		wmi.Values{"AffectedConfiguration": port.Path, "FeatureSettings": all})
+	if err != nil {
+		return err
+	}
+	found, err := features[object](ctx, g, port, all[0].Class)
+	if err == nil && len(found) < had+len(all) {
+		return lostFeature{unavailable("port %s lacks the %s that Hyper-V has reported as added", port.ElementName,
+			all[0].Class)}
+	}
+	return err
 }
 
 func (g *guest) removeFeatures(ctx context.Context, all ...wmi.Path) error {
@@ -166,26 +189,40 @@ func (g *guest) removeFeatures(ctx context.Context, all ...wmi.Path) error {
 	return g.do(ctx, systemService, "RemoveFeatureSettings", wmi.Values{"FeatureSettings": all})
 }
 
+// defineVLAN gives a port its VLAN, or none for 0. A change leaves the port down, because without a VLAN
+// it is on the untagged network of the switch.
+func (g *guest) defineVLAN(ctx context.Context, port *nic, vlan int) error {
+	const access = uint32(1)
+	tag := wmi.Values{"OperationMode": access, "AccessVlanId": uint16(vlan)}
+	old, err := features[setting](ctx, g, port, vlanClass)
+	if err != nil {
+		return err
+	}
+	if (len(old) == 0 && vlan == 0) || (len(old) > 0 && old[0].has(tag)) {
+		return nil
+	}
+	err = g.set(ctx, &port.setting, wmi.Values{"EnabledState": portDown})
+	if err == nil && len(old) > 0 { // Hyper-V cannot modify it
+		err = g.removeFeatures(ctx, old[0].Path)
+	}
+	if err != nil || vlan == 0 {
+		return err
+	}
+	return g.addFeatures(ctx, port, 0, wmi.Settings{Class: vlanClass, Values: tag})
+}
+
 // defineFeatures gives a port its VLAN, its guards and its ACLs.
 func (g *guest) defineFeatures(ctx context.Context, port *nic, i *driver.Interface) error {
-	const access = uint32(1)
-	tag := wmi.Values{"OperationMode": access, "AccessVlanId": uint16(i.SwitchPort.VLAN)}
-	old, err := features[setting](ctx, g, port, vlanClass)
-	if err == nil && len(old) > 0 && !old[0].has(tag) { // Hyper-V cannot modify it
-		old, err = nil, g.removeFeatures(ctx, old[0].Path)
-	}
-	if err == nil && len(old) == 0 && i.SwitchPort.VLAN != 0 {
-		err = g.addFeatures(ctx, port, wmi.Settings{Class: vlanClass, Values: tag})
-	}
-	if err != nil {
+	if err := g.defineVLAN(ctx, port, i.SwitchPort.VLAN); err != nil {
 		return err
 	}
 	guarded := i.SwitchPort.Filter != nil
 	guards := wmi.Values{"AllowMacSpoofing": !guarded, "EnableDhcpGuard": guarded, "EnableRouterGuard": guarded}
-	switch old, err = features[setting](ctx, g, port, securityClass); {
+	old, err := features[setting](ctx, g, port, securityClass)
+	switch {
 	case err != nil:
 	case len(old) == 0:
-		err = g.addFeatures(ctx, port, wmi.Settings{Class: securityClass, Values: guards})
+		err = g.addFeatures(ctx, port, 0, wmi.Settings{Class: securityClass, Values: guards})
 	case !old[0].has(guards):
 		err = g.do(ctx, systemService, "ModifyFeatureSettings",
 			wmi.Values{"FeatureSettings": []wmi.Settings{old[0].changed(guards)}})
@@ -246,6 +283,13 @@ func (g *guest) putInterface(i driver.Interface) error {
 	})
 }
 
+// withFilterOf returns i with the state and filter of an update.
+func withFilterOf(i, update driver.Interface) driver.Interface {
+	i.SwitchPort = new(*i.SwitchPort)
+	i.SwitchPort.Down, i.SwitchPort.Filter = update.SwitchPort.Down, update.SwitchPort.Filter
+	return i
+}
+
 // UpdateInterface implements driver.InterfaceUpdater. It waits neither for a snapshot nor for a migration.
 func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceRequest) error {
 	m := method{name: "update-interface", joins: true, between: true}
@@ -254,9 +298,7 @@ func (d *Driver) UpdateInterface(ctx context.Context, req *driver.InterfaceReque
 		if at < 0 {
 			return driver.Errorf(driver.KindNotFound, "instance %s has no interface %s", g.id, req.Interface.ID)
 		}
-		i := g.record.Interfaces[at]
-		i.SwitchPort = new(*i.SwitchPort)
-		i.SwitchPort.Down, i.SwitchPort.Filter = req.Interface.SwitchPort.Down, req.Interface.SwitchPort.Filter
+		i := withFilterOf(g.record.Interfaces[at], req.Interface)
 		unsaved := g.putInterface(i) // a full disk must not keep a port open
 		ports, err := devices[nic](ctx, g, connection.class)
 		for _, port := range ports {

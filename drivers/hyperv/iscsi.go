@@ -23,11 +23,16 @@ func (h *host) targetsDir() string { return filepath.Join(h.cfg.StateDir, "targe
 type session struct {
 	Path              wmi.Path `wmi:"path"`
 	SessionIdentifier string
+	IsConnected       bool
 }
 
 func (h *host) sessions(ctx context.Context, target string) ([]session, error) {
 	return query[session](ctx, h, wmi.Storage,
 		"SELECT * FROM MSFT_iSCSISession WHERE "+equal("TargetNodeAddress", target))
+}
+
+func (h *host) targets(ctx context.Context, name string) ([]object, error) {
+	return query[object](ctx, h, wmi.Storage, "SELECT * FROM MSFT_iSCSITarget WHERE "+equal("NodeAddress", name))
 }
 
 // initiator returns the iSCSI name of the host, or "" while the service MSiSCSI is stopped.
@@ -67,25 +72,29 @@ func (h *host) connectLUN(ctx context.Context, v *driver.Volume) (path wmi.Path,
 		return "", err
 	}
 	defer unlock()
-	deadline := time.Now().Add(lunTimeout)
+	loggedIn, deadline := false, time.Now().Add(lunTimeout)
 	err = poll(ctx, func() (bool, error) {
 		sessions, err := h.sessions(ctx, target)
+		live := slices.IndexFunc(sessions, func(s session) bool { return s.IsConnected })
 		switch {
 		case err != nil:
 		case time.Now().After(deadline):
 			err = unavailable("Windows shows no disk for LUN %d", v.ISCSI.LUN)
-		case len(sessions) == 0:
-			err = h.logIn(ctx, v, target)
+		case live < 0:
+			err = h.logIn(ctx, v, target, sessions)
+			if !loggedIn { // a portal that does not answer can take all of the time
+				loggedIn, deadline = true, time.Now().Add(lunTimeout)
+			}
 		default:
-			path, err = h.findLUN(ctx, sessions[0], v.ISCSI.LUN)
+			path, err = h.findLUN(ctx, sessions[live], v.ISCSI.LUN)
 		}
 		return path != "", err
 	})
 	return path, inContext(err, fmt.Sprintf("connect volume %s at the iSCSI target %s", v.ID, target))
 }
 
-// logIn tries the portals of a volume in turn.
-func (h *host) logIn(ctx context.Context, v *driver.Volume, target string) (err error) {
+// logIn tries the portals of a volume in turn. dead has the sessions that have lost their connection.
+func (h *host) logIn(ctx context.Context, v *driver.Volume, target string, dead []session) (err error) {
 	name, err := h.initiator(ctx)
 	if want := v.ISCSI.Initiator; err == nil && (name == "" || want != "" && !strings.EqualFold(want, name)) {
 		err = conflict("the volume is exported to %q, and the host's initiator is %q; start the service MSiSCSI, and "+
@@ -101,7 +110,14 @@ func (h *host) logIn(ctx context.Context, v *driver.Volume, target string) (err 
 			return err
 		}
 	}
-	if err := h.produce(ctx, filepath.Join(h.targetsDir(), digest(target)), func(draft string) error {
+	note := filepath.Join(h.targetsDir(), digest(target))
+	if len(dead) > 0 && exists(note) {
+		h.log.Warn("replacing an iSCSI session without a connection", "target", target)
+		if err := h.disconnect(ctx, target); err != nil { // Windows refuses while a guest holds one of its disks
+			h.log.Warn("dead iSCSI session kept beside the new one", "target", target, "error", err)
+		}
+	}
+	if err := h.produce(ctx, note, func(draft string) error {
 		return writeFile(draft, strings.NewReader(target))
 	}); err != nil {
 		return err
@@ -110,8 +126,7 @@ func (h *host) logIn(ctx context.Context, v *driver.Volume, target string) (err 
 		address, text, _ := net.SplitHostPort(portal) // the SDK has checked it
 		port, _ := strconv.ParseUint(text, 10, 16)
 		login["TargetPortalAddress"], login["TargetPortalPortNumber"] = address, uint16(port)
-		_, _, err = h.invoke(ctx, wmi.Storage.Class("MSFT_iSCSITargetPortal"), "New",
-			wmi.Values{"TargetPortalAddress": address, "TargetPortalPortNumber": uint16(port)})
+		err = h.addTarget(ctx, target, address, uint16(port))
 		if err == nil {
 			_, _, err = h.invoke(ctx, wmi.Storage.Class("MSFT_iSCSITarget"), "Connect", login)
 		}
@@ -122,10 +137,50 @@ func (h *host) logIn(ctx context.Context, v *driver.Volume, target string) (err 
 	return err
 }
 
+// addTarget makes a target known to Windows. If the portal does not list it, for example because discovery
+// has credentials of its own, it becomes a static target.
+func (h *host) addTarget(ctx context.Context, target, address string, port uint16) error {
+	if err := h.discover(ctx, address, port); err != nil {
+		h.log.Info("iSCSI discovery failed, logging in without it", "portal", address, "error", err)
+	}
+	known, err := h.targets(ctx, target)
+	if err != nil || len(known) > 0 {
+		return err
+	}
+	return wmiError(ctx, "add a static target", wmi.Storage, h.machine.AddStaticTarget(target))
+}
+
+// discover asks a portal for its targets.
+func (h *host) discover(ctx context.Context, address string, port uint16) error {
+	const class = "MSFT_iSCSITargetPortal"
+	unlock, err := h.locks.Lock(ctx, "portal "+address) // several targets share it
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	known, err := query[object](ctx, h, wmi.Storage, fmt.Sprintf(
+		"SELECT * FROM %s WHERE %s AND TargetPortalPortNumber = %d", class,
+		equal("TargetPortalAddress", address), port))
+	if err != nil {
+		return err
+	}
+	if len(known) > 0 {
+		_, _, err = h.invoke(ctx, known[0].Path, "Update", nil)
+		return err
+	}
+	_, _, err = h.invoke(ctx, wmi.Storage.Class(class), "New",
+		wmi.Values{"TargetPortalAddress": address, "TargetPortalPortNumber": port})
+	return err
+}
+
 // findLUN returns the disk of a LUN, offline for the host, or "" if Windows does not show it yet. It scans
 // first, because a LUN may have grown or been given to another volume.
 func (h *host) findLUN(ctx context.Context, s session, lun int) (wmi.Path, error) {
-	if _, _, err := h.invoke(ctx, wmi.Storage.Class("MSFT_StorageSetting"), "UpdateHostStorageCache", nil); err != nil {
+	err := retry(ctx, isNoTimeout, func() error { // scans fail under load
+		_, _, err := h.invoke(ctx, wmi.Storage.Class("MSFT_StorageSetting"), "UpdateHostStorageCache", nil)
+		return err
+	})
+	if err != nil {
 		return "", err
 	}
 	disks, err := associated[struct {
@@ -207,13 +262,21 @@ func (h *host) logOutOf(ctx context.Context, target, file string) error {
 	if used, err := h.usedTargets(); err != nil || used[target] { // another guest has got one of its volumes
 		return err
 	}
+	// A session stays busy for a moment after a guest has released its disk.
+	if err := retry(ctx, isNoTimeout, func() error { return h.disconnect(ctx, target) }); err != nil {
+		return err
+	}
+	return fileError(h.machine.Remove(file))
+}
+
+// disconnect ends all sessions with a target.
+func (h *host) disconnect(ctx context.Context, target string) error {
 	sessions, err := h.sessions(ctx, target)
 	if err != nil {
 		return err
 	}
 	for _, s := range sessions {
-		t, err := first(query[object](ctx, h, wmi.Storage, "SELECT * FROM MSFT_iSCSITarget WHERE "+
-			equal("NodeAddress", target)))
+		t, err := first(h.targets(ctx, target))
 		if err == nil {
 			_, _, err = h.invoke(ctx, t.Path, "Disconnect", wmi.Values{"SessionIdentifier": s.SessionIdentifier})
 		}
@@ -221,7 +284,7 @@ func (h *host) logOutOf(ctx context.Context, target, file string) error {
 			return err
 		}
 	}
-	return fileError(h.machine.Remove(file))
+	return nil
 }
 
 // keepsDisksOffline returns ErrConflict if Windows would mount the file systems of a new iSCSI disk.

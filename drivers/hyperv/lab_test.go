@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -151,8 +152,8 @@ func newInterface(testing.TB) driver.Interface {
 	_, _ = rand.Read(mac[:]) // never fails
 	return driver.Interface{ID: uuid.NewString(), MAC: fmt.Sprintf("fa:16:3e:%02x:%02x:%02x", mac[0], mac[1], mac[2]),
 		SwitchPort: &driver.SwitchPortInterface{Switch: awkward, VLAN: 7, Filter: &driver.PortFilter{
-			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")},
-			Rules:     []driver.FilterRule{{Remote: anyIPv4}},
+			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32"), netip.MustParsePrefix("fe80::7/128")},
+			Rules:     []driver.FilterRule{{Remote: anyIPv4}, {Remote: netip.MustParsePrefix("::/0")}},
 		}}}
 }
 
@@ -210,6 +211,28 @@ func (l *lab) stop(spec *driver.InstanceSpec) {
 
 func (l *lab) reboot(spec *driver.InstanceSpec) error {
 	return l.d.Reboot(l.ctx(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard})
+}
+
+func (l *lab) update(spec *driver.InstanceSpec, nic driver.Interface) error {
+	return l.d.UpdateInterface(l.ctx(), &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic})
+}
+
+func (l *lab) destroy(spec *driver.InstanceSpec) {
+	l.t.Helper()
+	require.NoError(l.t, l.d.Destroy(l.ctx(), &driver.DestroyRequest{InstanceRef: *next(spec), DestroyDisks: true}))
+}
+
+// inject schedules a fault for the next n calls of a method.
+func (l *lab) inject(n int, kind simulator.FaultKind, method string) {
+	for range n {
+		l.sim.Inject(simulator.Fault{Kind: kind, Method: method})
+	}
+}
+
+// onVirtualTime runs a test in which the driver's pauses take no time.
+func onVirtualTime(t *testing.T, test func(*testing.T, *lab)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { test(t, newLab(t, simulator.Config{}).start()) })
 }
 
 func (l *lab) inspect(spec *driver.InstanceSpec) *driver.InstanceStatus {

@@ -271,6 +271,7 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 // forget removes what the host has of a guest without a virtual machine.
 func (g *guest) forget(ctx context.Context, disks bool) (err error) {
 	g.closeConsole(g.id)
+	g.endConversions(g.folder(g.id))
 	if g.record != nil {
 		for _, d := range g.record.Drives {
 			if d.Volume != nil {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -29,6 +31,8 @@ type handshake struct {
 	Host      string   `json:"hyperv_host"`
 	Addresses []string `json:"addresses"`
 	Folder    string   `json:"folder"`
+	// SetsFolder says that the destination gives the planned virtual machine that folder by itself.
+	SetsFolder bool `json:"sets_folder,omitempty"`
 	// The source adds what it is.
 	Record        *record `json:"record,omitempty"`
 	Compatibility []byte  `json:"compatibility,omitempty"`
@@ -72,7 +76,44 @@ func (h *host) migrates(ctx context.Context) error {
 	case s.AuthenticationType != kerberos:
 		return conflict("Hyper-V authenticates live migrations by CredSSP, which a service cannot use (want Kerberos)")
 	}
-	return nil
+	_, err = h.computerAccount(ctx)
+	return err
+}
+
+// computerAccount returns the account with which SYSTEM acts on other hosts, or ErrConflict without a domain.
+func (h *host) computerAccount(ctx context.Context) (string, error) {
+	c, err := first(query[struct {
+		Name, Domain string
+		PartOfDomain bool
+	}](ctx, h, wmi.CIMV2, "SELECT Name, Domain, PartOfDomain FROM Win32_ComputerSystem"))
+	if err != nil {
+		return "", err
+	}
+	if !c.PartOfDomain {
+		return "", conflict("the host is in no domain, which live migration needs for Kerberos")
+	}
+	return c.Domain + `\` + c.Name + "$", nil
+}
+
+// admitCommand returns the command that puts an account into Hyper-V Administrators, in any language.
+func admitCommand(account string) string {
+	return "Add-LocalGroupMember -SID S-1-5-32-578 -Member '" + account + "'"
+}
+
+const needsDelegation = "let the hosts delegate cifs and Microsoft Virtual System Migration Service to each " +
+	"other, with any authentication protocol"
+
+// denied matches the codes for missing rights, and for missing or unknown credentials.
+var denied = lazyregexp.New(`(?i)0x80070005|0x8009030[DE]|code 32769`)
+
+// explainDenial returns the text of a migration's error, with the cure if the destination has denied access.
+func (h *host) explainDenial(ctx context.Context, failure error) string {
+	if !denied.MatchString(failure.Error()) {
+		return failure.Error()
+	}
+	account, _ := h.computerAccount(ctx) // the cure helps without it, too
+	return fmt.Sprintf("%v; give the source's service rights on the destination (for SYSTEM: %s), and %s", failure,
+		admitCommand(cmp.Or(account, `DOMAIN\SOURCE$`)), needsDelegation)
 }
 
 // CheckMigrateSource implements driver.Driver. It makes the planned virtual machine.
@@ -110,7 +151,7 @@ func (g *guest) checkSource(ctx context.Context, k *handshake) error {
 			k.NotPlanned = ""
 			return nil
 		}
-		k.NotPlanned = cmp.Or(k.NotPlanned, err.Error())
+		k.NotPlanned = cmp.Or(k.NotPlanned, g.explainDenial(ctx, err))
 		if err := poll(ctx, func() (bool, error) {
 			jobs, err := g.jobsOf(ctx, g.vm)
 			return len(jobs) == 0, err
@@ -128,9 +169,12 @@ func (g *guest) moveTo(k *handshake, kind uint16) wmi.Values {
 	if kind != migrateStaged {
 		how["DestinationPlannedVirtualSystemId"] = g.vm.guid()
 	}
-	return wmi.Values{"ComputerSystem": g.vm.Path, "DestinationHost": k.Host,
-		"MigrationSettingData": wmi.Settings{Class: "Msvm_VirtualSystemMigrationSettingData", Values: how},
-		"NewSystemSettingData": g.vm.setting.changed(dataRoots(k.Folder))}
+	args := wmi.Values{"ComputerSystem": g.vm.Path, "DestinationHost": k.Host,
+		"MigrationSettingData": wmi.Settings{Class: "Msvm_VirtualSystemMigrationSettingData", Values: how}}
+	if kind != migrateStaged || !k.SetsFolder {
+		args["NewSystemSettingData"] = g.vm.setting.changed(dataRoots(k.Folder))
+	}
+	return args
 }
 
 // migration returns the unfinished migration job of the virtual machine, or nil.
@@ -199,7 +243,9 @@ func (g *guest) beginMigration(ctx context.Context, k *handshake) (wmi.Values, e
 		if b == nil || b.medium == nil {
 			return nil, unavailable("the virtual machine of instance %s lacks its %s disk", g.id, d.Role)
 		}
-		disks = append(disks, b.medium.changed(wmi.Values{"HostResource": []string{filepath.Join(k.Folder, d.File)}}))
+		// Hyper-V may replace the settings of the disk by these, so they have all that the driver sets.
+		disks = append(disks, b.medium.changed(wmi.Values{"HostResource": []string{filepath.Join(k.Folder, d.File)},
+			"Parent": b.medium.Parent, "PoolID": "", "IOPSLimit": g.record.Hardware.IOPS}))
 	}
 	args := g.moveTo(k, migrateWithStorage)
 	if len(disks) > 0 {

@@ -14,7 +14,7 @@ import (
 func (d *Driver) CheckMigrateDestination(ctx context.Context,
 	req *driver.MigrateRequest) (check *driver.MigrateCheck, err error) {
 	err = d.with(ctx, req.InstanceRef, method{name: "check-destination", absent: true}, func(g *guest) error {
-		k := &handshake{Folder: g.folder(g.id)}
+		k := &handshake{Folder: g.folder(g.id), SetsFolder: true}
 		check, err = verdict(k, inContext(g.checkDestination(ctx, k, req.Spec), "destination"))
 		return err
 	})
@@ -85,6 +85,11 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 		}
 		if err := g.expect(ctx, k.Record, req); err != nil {
 			return err
+		}
+		if !g.vm.setting.isIn(g.folder(g.id)) { // or else the guest would arrive as a foreign virtual machine
+			if err := g.setVM(ctx, dataRoots(g.folder(g.id))); err != nil {
+				return err
+			}
 		}
 		if err := g.insertDrives(ctx, func(d drive) bool { return d.CD || d.Volume != nil }); err != nil {
 			return err

@@ -81,6 +81,8 @@ func TestMigrationConditions(t *testing.T) {
 			m.spec.Interfaces[0].SwitchPort.Switch = "other"
 		}},
 		"migrate the instance cold":    {spoil: func(m *move) { m.spec.Image = nil }},
+		"is in no domain":              {to: simulator.Config{Workgroup: true}},
+		`-Member 'example.org\HV1$'`:   {to: simulator.Config{DeniesPeers: true}},
 		"does not fit the destination": {to: simulator.Config{Vendor: "AuthenticAMD"}},
 		"version":                      {to: simulator.Config{VMVersion: 9}},
 	} {

@@ -32,6 +32,12 @@ func parentOf(image *driver.Image) string {
 // makeParent makes the parent of an image, unless the host has it.
 func (h *host) makeParent(ctx context.Context, image *driver.Image) error {
 	name := parentOf(image)
+	return h.awaitConversion(ctx, h.parentFile(name), func(ctx context.Context) error {
+		return h.writeParent(ctx, image, name)
+	})
+}
+
+func (h *host) writeParent(ctx context.Context, image *driver.Image, name string) error {
 	unlock, err := h.locks.Lock(ctx, name)
 	if err != nil {
 		return err

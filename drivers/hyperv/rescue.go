@@ -1,9 +1,9 @@
 package hyperv
 
 import (
-	"cmp"
 	"context"
 
+	"github.com/kilonova-cloud/kilonova/internal/hypervkeys"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -30,17 +30,14 @@ func (g *guest) enterRescue(ctx context.Context, spec *driver.InstanceSpec) erro
 	if err != nil {
 		return err
 	}
-	p := spec.Image.Properties
-	if needs := cmp.Or(generationOf(p["hw_machine_type"]), generationOf(p["hw_firmware_type"])); needs != 0 &&
-		needs != r.Hardware.Generation {
-		return invalid("the rescue image needs a virtual machine of generation %d, and instance %s has %d", needs,
-			g.id, r.Hardware.Generation)
+	if err := hypervkeys.CheckRescue(spec.Image.Properties, r.Hardware.Generation); err != nil {
+		return invalid("%v", err)
 	}
 	if err := g.withoutCheckpoints(ctx); err != nil { // the root disk changes its place
 		return err
 	}
 	r.Rescue, r.Checkpoint = &rescue{Call: g.call}, false
-	if r.Rescue.Boot, err = g.imageDrive(ctx, roleRescue, spec.Image); err != nil {
+	if r.Rescue.Boot, err = g.imageDriveFor(ctx, r, roleRescue, spec.Image); err != nil {
 		return err
 	}
 	if spec.ConfigDrivePath != "" {

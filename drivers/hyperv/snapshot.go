@@ -51,23 +51,7 @@ func (g *guest) atRest(ctx context.Context, quiesce bool, read func() error) err
 	if g.isOn() != nil {
 		return read()
 	}
-	// A production checkpoint has the guest freeze its file systems. If the guest cannot, Hyper-V takes a
-	// standard one, unless the type forbids that.
-	const production, productionOnly = uint16(3), uint16(4)
-	kind := production
-	if quiesce {
-		kind = productionOnly
-	}
-	if err := g.setVM(ctx, wmi.Values{"UserSnapshotType": kind}); err != nil {
-		return err
-	}
-	if err := g.update(func(r *record) { r.Checkpoint = true }); err != nil {
-		return err
-	}
-	const full, applicationConsistent = uint16(2), uint8(1)
-	err := g.do(ctx, snapshotService, "CreateSnapshot", wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": full,
-		"SnapshotSettings": wmi.Settings{Class: "Msvm_VirtualSystemSnapshotSettingData",
-			Values: wmi.Values{"ConsistencyLevel": applicationConsistent, "IgnoreNonSnapshottableDisks": true}}})
+	err := g.createCheckpoint(ctx, quiesce)
 	if err == nil {
 		err = g.aside(ctx, read)
 	}
@@ -82,25 +66,69 @@ func (g *guest) atRest(ctx context.Context, quiesce bool, read func() error) err
 	return cmp.Or(err, g.withoutCheckpoints(ctx))
 }
 
+// createCheckpoint takes a checkpoint. With quiesce it fails unless the guest freezes its file systems.
+func (g *guest) createCheckpoint(ctx context.Context, quiesce bool) error {
+	const (
+		full, recovery = uint16(2), uint16(32768)
+		// If the guest cannot freeze, Hyper-V takes a standard checkpoint, unless the policy forbids that.
+		production, productionOnly             = uint16(3), uint16(4)
+		applicationConsistent, crashConsistent = uint8(1), uint8(2)
+	)
+	policy, level := production, crashConsistent
+	if quiesce {
+		policy, level = productionOnly, applicationConsistent
+	}
+	args := wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": full}
+	// Physical disks must be left out, and the setting for that belongs to recovery checkpoints.
+	physical := g.record.drive(func(d drive) bool { return d.Volume != nil && d.Volume.ISCSI != nil }) != nil
+	if physical {
+		args["SnapshotType"] = recovery
+		args["SnapshotSettings"] = wmi.Settings{Class: "Msvm_VirtualSystemSnapshotSettingData",
+			Values: wmi.Values{"ConsistencyLevel": level, "IgnoreNonSnapshottableDisks": true}}
+	} else if err := g.setVM(ctx, wmi.Values{"UserSnapshotType": policy}); err != nil {
+		return err
+	}
+	if err := g.update(func(r *record) { r.Checkpoint, r.Recovery = true, physical }); err != nil {
+		return err
+	}
+	return g.do(ctx, snapshotService, "CreateSnapshot", args)
+}
+
+// ownsCheckpoint reports whether a snapshot may have left a checkpoint of a VirtualSystemType.
+func (r *record) ownsCheckpoint(systemType string) bool {
+	if r.Recovery {
+		return r.Checkpoint && strings.HasSuffix(systemType, ":Recovery")
+	}
+	return r.Checkpoint && strings.HasSuffix(systemType, ":Realized")
+}
+
 // withoutCheckpoints removes the checkpoint that a snapshot has left, and waits until the disks are merged.
 // It is ErrConflict if the virtual machine has any other.
 func (g *guest) withoutCheckpoints(ctx context.Context) error {
 	type checkpoint struct {
 		setting
 		ElementName, VirtualSystemType string
+		CreationTime                   time.Time
 	}
 	all, err := list[checkpoint](ctx, g.host, settingsClass, equal("VirtualSystemIdentifier", g.vm.guid()),
 		begins("VirtualSystemType", "Microsoft:Hyper-V:Snapshot:"))
 	if err != nil {
 		return err
 	}
+	// A snapshot begins without checkpoints, so its own is the oldest.
+	slices.SortFunc(all, func(a, b checkpoint) int { return a.CreationTime.Compare(b.CreationTime) })
 	for _, c := range all {
-		if !g.record.Checkpoint || !strings.HasSuffix(c.VirtualSystemType, ":Realized") { // a backup's has another type
+		if !g.record.ownsCheckpoint(c.VirtualSystemType) {
 			return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first",
 				g.id, c.ElementName)
 		}
 		if err := g.do(ctx, snapshotService, "DestroySnapshot", wmi.Values{"AffectedSnapshot": c.Path}); err != nil {
 			return err
+		}
+		if len(all) > 1 { // the others must not count as the oldest next
+			if err := g.update((*record).forgetCheckpoint); err != nil {
+				return err
+			}
 		}
 	}
 	if !g.record.Checkpoint && !g.vm.has(statusMerging) {
@@ -109,8 +137,10 @@ func (g *guest) withoutCheckpoints(ctx context.Context) error {
 	if err := poll(ctx, func() (bool, error) { return g.merged(ctx) }); err != nil {
 		return err
 	}
-	return g.update(func(r *record) { r.Checkpoint = false })
+	return g.update((*record).forgetCheckpoint)
 }
+
+func (r *record) forgetCheckpoint() { r.Checkpoint, r.Recovery = false, false }
 
 // merged reports whether the virtual machine has its own disks back. The merge begins after the job that
 // removes a checkpoint has ended.

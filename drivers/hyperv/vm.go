@@ -67,6 +67,7 @@ type setting struct {
 type vmSetting struct {
 	setting
 	ElementName, VirtualSystemIdentifier, VirtualSystemSubType, ConfigurationDataRoot string
+	VirtualSystemType                                                                 string
 	BootSourceOrder                                                                   []wmi.Path
 }
 
@@ -106,10 +107,15 @@ func devices[T any](ctx context.Context, g *guest, class string) ([]T, error) {
 // folder returns the folder of an instance.
 func (h *host) folder(id string) string { return filepath.Join(h.cfg.InstancesDir, id) }
 
-// owner returns the instance of a virtual machine, and whether the machine is this driver's.
+// owner returns the instance of a virtual machine, and whether the machine is this driver's. A planned
+// one arrives with the folder that it has on its source.
 func (h *host) owner(s *vmSetting) (id string, ours bool) {
 	id, ours = strings.CutPrefix(s.ElementName, namePrefix)
-	return id, ours && strings.EqualFold(filepath.Clean(s.ConfigurationDataRoot), h.folder(id))
+	return id, ours && (s.VirtualSystemType == planned || s.isIn(h.folder(id)))
+}
+
+func (s *vmSetting) isIn(folder string) bool {
+	return strings.EqualFold(filepath.Clean(s.ConfigurationDataRoot), folder)
 }
 
 // settingsOf returns the settings of an instance's virtual machines of one type.
@@ -232,18 +238,20 @@ func (h *host) settle(ctx context.Context, v *vm, urgent bool) error {
 
 // jobsOf returns the unfinished jobs of a virtual machine.
 func (h *host) jobsOf(ctx context.Context, v *vm) ([]job, error) {
-	jobs, err := associated[job](ctx, h, v.Path, "Msvm_AffectedJobElement", "")
+	jobs, err := reread(func() ([]job, error) { // a job can go while WMI lists it
+		return associated[job](ctx, h, v.Path, "Msvm_AffectedJobElement", "")
+	})
 	return slices.DeleteFunc(jobs, func(j job) bool { return j.ended() }), err
 }
 
 // setState takes a virtual machine to a state, and succeeds also if the guest has got there by itself.
 func (h *host) setState(ctx context.Context, v *vm, to state) error {
-	return whileBusy(ctx, func() error {
+	return retry(ctx, isTransient, func() error {
 		if v.EnabledState == to {
 			return nil
 		}
 		_, err := h.run(ctx, v.Path, "RequestStateChange", wmi.Values{"RequestedState": uint16(to)})
-		if err != nil && !errors.Is(err, driver.ErrConflict) {
+		if err != nil && !isTransient(err) {
 			return err
 		}
 		if err := poll(ctx, func() (bool, error) {

@@ -3,6 +3,7 @@ package hyperv
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
@@ -84,7 +85,7 @@ func (h *host) connectVolume(ctx context.Context, v *driver.Volume) (string, err
 }
 
 // mapShare logs in to the share of a volume, unless the host's own account is used. The mapping stays for
-// the share's other volumes.
+// the share's other volumes, and is replaced if it has lost its connection.
 func (h *host) mapShare(ctx context.Context, v *driver.Volume) error {
 	s := v.SMB
 	if s.User == "" {
@@ -95,11 +96,21 @@ func (h *host) mapShare(ctx context.Context, v *driver.Volume) error {
 		return err
 	}
 	defer unlock()
-	mapped, err := query[object](ctx, h, wmi.SMB, "SELECT * FROM MSFT_SmbMapping WHERE "+equal("RemotePath", s.Share))
-	if err != nil || len(mapped) > 0 {
+	mapped, err := query[struct {
+		Path   wmi.Path `wmi:"path"`
+		Status uint32
+	}](ctx, h, wmi.SMB, "SELECT * FROM MSFT_SmbMapping WHERE "+equal("RemotePath", s.Share))
+	if err != nil {
 		return err
 	}
+	const disconnected, networkError, notAvailable = 2, 3, 6
+	if len(mapped) > 0 && !slices.Contains([]uint32{disconnected, networkError, notAvailable}, mapped[0].Status) {
+		return nil
+	}
 	password, err := h.password(v.ID)
+	if err == nil && len(mapped) > 0 {
+		_, _, err = h.invoke(ctx, mapped[0].Path, "Remove", wmi.Values{"Force": true})
+	}
 	if err == nil {
 		_, _, err = h.invoke(ctx, wmi.SMB.Class("MSFT_SmbMapping"), "Create",
 			wmi.Values{"RemotePath": s.Share, "UserName": s.User, "Password": password})

@@ -108,3 +108,35 @@ func TestVolumeOfAnotherInitiator(t *testing.T) {
 	spec.Volumes[0].ISCSI.Initiator = "iqn.2026-01.cloud.kilonova:host"
 	require.ErrorContains(t, second(l.d.Create(l.ctx(), spec)), "start the service MSiSCSI")
 }
+
+func TestDeadSessionsAreReplaced(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	one, other := l.spec(), l.spec()
+	one.Volumes = []driver.Volume{l.storage.lun("a", 1), l.storage.smb(t)}
+	other.Volumes = []driver.Volume{l.storage.lun("a", 2)}
+	l.create(one)
+	l.sim.CutStorage()
+	require.NoError(t, l.reboot(one))
+	require.Len(t, l.sim.Sessions(), 1)
+
+	l.create(other)
+	l.sim.CutStorage() // Windows keeps this session for the guest that runs
+	for _, spec := range []*driver.InstanceSpec{one, other} {
+		require.NoError(t, l.reboot(spec))
+		l.requireOwnDisks(spec)
+		l.destroy(spec)
+	}
+	l.requireEmpty()
+}
+
+func TestDiscoveryNeedsCHAP(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{DiscoveryCHAP: true}).start()
+	for range 2 { // the second finds the static target
+		spec := l.spec()
+		spec.Volumes = []driver.Volume{l.storage.lun("a", 1)}
+		l.requireOwnDisks(l.create(spec))
+		l.destroy(spec)
+	}
+}

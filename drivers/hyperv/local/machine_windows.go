@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"syscall"
+	"unsafe"
 
 	"github.com/Microsoft/go-winio"
 	"golang.org/x/sys/windows"
@@ -105,6 +106,25 @@ func (machine) ClearSparse(path string) error {
 	var n uint32
 	err = windows.DeviceIoControl(windows.Handle(f.Fd()), windows.FSCTL_SET_SPARSE, &sparse, 1, nil, 0, &n, nil)
 	return pathError("clear the sparse attribute of", path, err)
+}
+
+var addStaticTarget = windows.NewLazySystemDLL("iscsidsc.dll").NewProc("AddIScsiStaticTargetW")
+
+func (machine) AddStaticTarget(name string) error {
+	text, err := windows.UTF16PtrFromString(name)
+	if err != nil {
+		return err
+	}
+	if err := addStaticTarget.Find(); err != nil {
+		return err
+	}
+	// The target has no alias, flags, persistence, mappings, options or portals. The login brings the last two.
+	result, _, _ := addStaticTarget.Call(uintptr(unsafe.Pointer(text)), 0, 0, 0, 0, 0, 0)
+	code := wmi.Code(result)
+	if code != 0 {
+		return &wmi.Error{Code: code, Text: "the iSCSI initiator refuses the static target"}
+	}
+	return nil
 }
 
 func (machine) Dial(ctx context.Context, pipe string) (net.Conn, error) {

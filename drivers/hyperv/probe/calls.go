@@ -11,6 +11,7 @@ import (
 
 const (
 	management = "Msvm_VirtualSystemManagementService"
+	switches   = "Msvm_VirtualEthernetSwitchManagementService"
 	images     = "Msvm_ImageManagementService"
 	snapshots  = "Msvm_VirtualSystemSnapshotService"
 

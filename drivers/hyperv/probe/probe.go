@@ -1,9 +1,10 @@
-// Package probe compares a Hyper-V host with what the driver and its simulator assume. It uses only
-// VMs of its own, which have no connection to a switch, and removes them.
+// Package probe runs the driver on a Hyper-V host, and compares the host with what the simulator assumes.
+// It uses only VMs and private switches of its own, and removes them.
 package probe
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -14,11 +15,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 )
 
-// Prefix begins the names of the probe's VMs and directories.
+// Prefix begins the names of the probe's VMs, switches and directories.
 const Prefix = "kilonova-probe-"
 
 const (
-	stepTimeout  = 2 * time.Minute
+	stepTimeout  = 5 * time.Minute
 	pollInterval = 100 * time.Millisecond
 )
 
@@ -42,11 +43,22 @@ type Result struct {
 
 // Report is the result of Run.
 type Report struct {
-	Windows string   `json:"windows"` // edition and version
+	Windows string `json:"windows"` // edition and version
+	// Driver has the results of the driver's own calls. Instances work only if all are confirmed.
+	Driver []Result `json:"driver"`
+	// Results has the assumptions of the simulator. The driver does not depend on most of them.
 	Results []Result `json:"results"`
 }
 
-// Count returns the number of steps with an outcome.
+// Config is what Run needs beside the host.
+type Config struct {
+	TempDir  string
+	Settings json.RawMessage // of the driver, whose directories are replaced; may be nil
+	// WriteConfigDrive makes a config drive as the agent does.
+	WriteConfigDrive func(path string) error
+}
+
+// Count returns the number of assumptions with an outcome.
 func (r *Report) Count(outcome Outcome) (n int) {
 	for _, result := range r.Results {
 		if result.Outcome == outcome {
@@ -75,11 +87,16 @@ type prober struct {
 	err         error
 }
 
-// Run runs all steps, each with new VMs in a new directory below tempDir. It first removes what a
+// Run runs all steps, each with new VMs in a new directory below TempDir. It first removes what a
 // killed run has left, so two runs must not overlap. When ctx ends, the remaining steps are not
 // reached. The report is never nil; an error says what could not be prepared or removed.
-func Run(ctx context.Context, service wmi.Service, machine wmi.Machine, tempDir string) (*Report, error) {
+func Run(ctx context.Context, service wmi.Service, machine wmi.Machine, config Config) (*Report, error) {
 	report := &Report{Results: []Result{}}
+	// TEMP often has a short name such as ADMINI~1, and the driver knows its VMs by their directory.
+	tempDir, err := filepath.EvalSymlinks(config.TempDir)
+	if err != nil {
+		return report, err
+	}
 	with := func(interrupted func() error, f func(*prober)) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stepTimeout)
 		defer cancel()
@@ -88,7 +105,7 @@ func Run(ctx context.Context, service wmi.Service, machine wmi.Machine, tempDir 
 		return p.err
 	}
 	cleanUp := func() error { return with(context.Background().Err, func(p *prober) { p.cleanUp(tempDir) }) }
-	err := with(context.Background().Err, func(p *prober) {
+	err = with(context.Background().Err, func(p *prober) {
 		system := p.one(wmi.CIMV2, "SELECT Caption, Version FROM Win32_OperatingSystem")
 		report.Windows = text(system, "Caption") + " " + text(system, "Version")
 		p.serviceOf(management) // without rights, lists are empty and the cleanup would see nothing
@@ -96,7 +113,7 @@ func Run(ctx context.Context, service wmi.Service, machine wmi.Machine, tempDir 
 	if err == nil {
 		err = cleanUp()
 	}
-	for _, s := range steps() {
+	try := func(s step) Result {
 		result := Result{Step: s.name, Outcome: NotReached, Assumed: s.assumed}
 		reason := errors.Join(err, ctx.Err())
 		if reason == nil {
@@ -114,7 +131,13 @@ func Run(ctx context.Context, service wmi.Service, machine wmi.Machine, tempDir 
 			result.Outcome = judge(s.assumed, result.Seen)
 		}
 		result.Seen = strings.Join(strings.Fields(result.Seen), " ")
-		report.Results = append(report.Results, result)
+		return result
+	}
+	for _, s := range driverSteps(config) {
+		report.Driver = append(report.Driver, try(s))
+	}
+	for _, s := range steps() {
+		report.Results = append(report.Results, try(s))
 	}
 	return report, err
 }
@@ -128,8 +151,19 @@ func judge(assumed, seen string) Outcome {
 	return Wrong
 }
 
-// cleanUp removes all VMs and directories of probes. It retries, because a job or a merge can still
-// be in progress.
+// dirOf returns the directory of a VM, and whether a probe has made it. The name alone is no proof.
+func dirOf(settings wmi.Object) (dir string, ours bool) {
+	name, dir := text(settings, "ElementName"), text(settings, "ConfigurationDataRoot")
+	if name == GuestName {
+		dir = filepath.Dir(dir)
+	} else if !strings.HasPrefix(name, Prefix) {
+		return "", false
+	}
+	return dir, strings.HasPrefix(filepath.Base(dir), Prefix)
+}
+
+// cleanUp removes all VMs, switches and directories of probes. It retries, because a job or a merge
+// can still be in progress.
 func (p *prober) cleanUp(tempDir string) {
 	dirs := map[string]bool{}
 	entries, _ := os.ReadDir(tempDir) // MkdirTemp reports a bad directory
@@ -140,15 +174,17 @@ func (p *prober) cleanUp(tempDir string) {
 	}
 	for {
 		p.err = nil
-		for _, settings := range p.query("Msvm_VirtualSystemSettingData", "ElementName LIKE "+wmi.Prefix(Prefix)+
+		for _, settings := range p.query("Msvm_VirtualSystemSettingData", "ElementName LIKE "+wmi.Prefix("kilonova-")+
 			" AND VirtualSystemType = 'Microsoft:Hyper-V:System:Realized'") {
-			// The name alone is no proof that the VM is ours.
-			if dir := text(settings, "ConfigurationDataRoot"); strings.HasPrefix(filepath.Base(dir), Prefix) {
+			if dir, ok := dirOf(settings); ok {
 				dirs[dir] = true
 				v := p.load(settings)
 				v.request(off) // refused if it is off
 				p.must(v.destroy())
 			}
+		}
+		for _, s := range p.query("Msvm_VirtualEthernetSwitch", "ElementName = "+wmi.Quote(switchName)) {
+			p.must(p.call(switches, "DestroySystem", wmi.Values{"AffectedSystem": s.Path}))
 		}
 		for dir := range dirs {
 			if p.err == nil {

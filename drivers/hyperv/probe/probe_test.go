@@ -2,8 +2,11 @@ package probe
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -25,18 +28,25 @@ func onHost(t *testing.T, seed uint64, test func(t *testing.T, host *simulator.H
 	})
 }
 
+func configIn(dir string) Config {
+	return Config{TempDir: dir, WriteConfigDrive: func(path string) error { return os.WriteFile(path, nil, 0o600) }}
+}
+
 func requireNothingLeft(t *testing.T, host *simulator.Host, dir string) {
 	t.Helper()
 	synctest.Wait()
 	require.Empty(t, host.VMs())
 	require.Zero(t, host.Watches())
+	left, err := host.Query(t.Context(), wmi.Virtualization, "SELECT * FROM Msvm_VirtualEthernetSwitch")
+	require.NoError(t, err)
+	require.Empty(t, left)
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, entries)
 }
 
 func others(report *Report) (results []Result) {
-	for _, r := range report.Results {
+	for _, r := range slices.Concat(report.Driver, report.Results) {
 		if r.Outcome != Confirmed {
 			results = append(results, r)
 		}
@@ -60,7 +70,7 @@ func (i intercepted) Invoke(ctx context.Context, path wmi.Path, method string, a
 
 func TestSimulatorConfirmsAll(t *testing.T) {
 	onHost(t, 1, func(t *testing.T, host *simulator.Host, dir string) {
-		report, err := Run(t.Context(), host, host, dir)
+		report, err := Run(t.Context(), host, host, configIn(dir))
 		require.NoError(t, err)
 		require.Empty(t, others(report))
 		require.Equal(t, len(steps()), report.Count(Confirmed))
@@ -76,14 +86,32 @@ func TestOtherAnswerIsWrong(t *testing.T) {
 		service := intercepted{host, func(method string, _ wmi.Values) uint32 {
 			return map[string]uint32{"InitiateShutdown": 32768, "CreateSnapshot": 32770}[method]
 		}}
-		report, err := Run(t.Context(), service, host, dir)
+		report, err := Run(t.Context(), service, host, configIn(dir))
 		require.NoError(t, err)
 		require.Subset(t, others(report), []Result{
 			{"shut down a VM without a guest", Wrong, "code 32780", "code 32768"},
 			{"checkpoint without a guest", Wrong, "done", "code 32770"},
 			{"the disk after a checkpoint", NotReached, ".avhdx", "preparation: code 32770"},
 		})
-		require.Len(t, others(report), 1+len(checkpointSteps))
+		require.Len(t, others(report), len(report.Driver)+1+len(checkpointSteps))
+		requireNothingLeft(t, host, dir)
+	})
+}
+
+func TestDriverMeetsRefusedACLs(t *testing.T) {
+	onHost(t, 7, func(t *testing.T, host *simulator.Host, dir string) {
+		service := intercepted{host, func(_ string, args wmi.Values) uint32 {
+			if strings.Contains(fmt.Sprint(args), "LocalIPAddress:FE80:") {
+				return 32773
+			}
+			return 0
+		}}
+		config, agentDir := configIn(dir), filepath.Join(dir, "agent") // which must not be made
+		config.Settings = fmt.Appendf(nil, `{"instances_dir": %q, "state_dir": %[1]q}`, agentDir)
+		report, err := Run(t.Context(), service, host, config)
+		require.NoError(t, err)
+		require.Equal(t, report.Driver, others(report))
+		require.Contains(t, report.Driver[1].Seen, "create failed: Hyper-V failed at AddFeatureSettings")
 		requireNothingLeft(t, host, dir)
 	})
 }
@@ -98,7 +126,7 @@ func TestJudge(t *testing.T) {
 func TestInterruptLeavesNothing(t *testing.T) {
 	onHost(t, 3, func(t *testing.T, host *simulator.Host, dir string) {
 		service := intercepted{Host: host}
-		for _, at := range []string{"DefineSystem", "InitiateShutdown"} {
+		for _, at := range []string{"DefineSystem", "AddFeatureSettings", "InitiateShutdown"} {
 			ctx, cancel := context.WithCancel(t.Context())
 			service.invoke = func(method string, _ wmi.Values) uint32 {
 				if method == at {
@@ -106,7 +134,7 @@ func TestInterruptLeavesNothing(t *testing.T) {
 				}
 				return 0
 			}
-			report, err := Run(ctx, service, host, dir)
+			report, err := Run(ctx, service, host, configIn(dir))
 			cancel()
 			require.NoError(t, err)
 			require.Zero(t, report.Count(Wrong))
@@ -133,7 +161,7 @@ func TestLeftoversAreRemovedAndOthersKept(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		_, err := Run(ctx, host, host, dir)
+		_, err := Run(ctx, host, host, configIn(dir))
 		require.NoError(t, err)
 		require.Equal(t, []string{Prefix + "foreign"}, host.VMs())
 		left, _ := filepath.Glob(filepath.Join(dir, "*"))
@@ -146,9 +174,9 @@ func TestFailedCleanupEndsTheRun(t *testing.T) {
 		service := intercepted{host, func(method string, _ wmi.Values) uint32 {
 			return map[string]uint32{"DestroySystem": 32768}[method]
 		}}
-		report, err := Run(t.Context(), service, host, dir)
+		report, err := Run(t.Context(), service, host, configIn(dir))
 		require.ErrorContains(t, err, "remove the VMs and directories kilonova-probe-")
-		require.Equal(t, len(steps())-1, report.Count(NotReached))
+		require.Equal(t, len(steps()), report.Count(NotReached))
 		require.Len(t, host.VMs(), 1)
 	})
 }
@@ -156,7 +184,7 @@ func TestFailedCleanupEndsTheRun(t *testing.T) {
 func TestWithoutRightsNothingIsReached(t *testing.T) {
 	onHost(t, 6, func(t *testing.T, host *simulator.Host, dir string) {
 		host.SetElevated(false)
-		report, err := Run(t.Context(), host, host, dir)
+		report, err := Run(t.Context(), host, host, configIn(dir))
 		require.ErrorContains(t, err, management)
 		require.Equal(t, len(steps()), report.Count(NotReached))
 	})

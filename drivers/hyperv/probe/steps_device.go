@@ -11,11 +11,11 @@ func change(name, assumed string, state uint16, k kind, values wmi.Values) step 
 	return step{name, assumed, func(p *prober) string { return p.newVM(1).in(state).modify(k, values) }}
 }
 
-// oneTooMany returns a step that adds one more device than a VM can have.
-func oneTooMany(name string, k kind, limit int) step {
-	return step{name, badParameter, func(p *prober) string {
+// oneMore returns a step that adds a device to a VM that has n of its kind.
+func oneMore(name, assumed string, k kind, n int) step {
+	return step{name, assumed, func(p *prober) string {
 		v := p.newVM(2)
-		for range limit {
+		for range n {
 			v.must(v.add(k, identifier()))
 		}
 		return v.add(k, identifier())
@@ -36,7 +36,7 @@ var deviceSteps = []step{
 		return v.modify(memory, wmi.Values{"DynamicMemoryEnabled": true})
 	}},
 	{"add a SCSI controller", done, func(p *prober) string { return p.newVM(2).add(scsi, identifier()) }},
-	oneTooMany("add a fifth SCSI controller", scsi, 4),
+	oneMore("add a fifth SCSI controller", badParameter, scsi, 4),
 	{"add an IDE controller to generation 2", badParameter, func(p *prober) string { return p.newVM(2).add(ide, nil) }},
 	{"add a drive, and get its path at once", "yes", func(p *prober) string {
 		v := p.newVM(1)
@@ -131,7 +131,7 @@ var portSteps = []step{
 		address := wmi.Values{"Address": "FA163E000001", "StaticMacAddress": true}
 		return p.newVM(1).add(adapter, with(identifier(), address))
 	}},
-	oneTooMany("add a ninth adapter", adapter, 8),
+	oneMore("add a ninth adapter", done, adapter, 8),
 	{"add an adapter to a running generation 1", badState, func(p *prober) string {
 		return p.newVM(1).in(running).add(adapter, identifier())
 	}},
@@ -162,6 +162,8 @@ var portSteps = []step{
 	features("allow TCP ports with state", done, aclClass, acl(allow, inbound, 9, "TCP", wmi.Values{
 		"LocalPort": "22-23", "RemoteIPAddress": "192.0.2.0/24", "Stateful": true,
 	})),
+	features("allow an address with /128", badParameter, aclClass,
+		acl(allow, inbound, 9, "TCP", wmi.Values{"RemoteIPAddress": "2001:db8::1/128"})),
 	features("allow ICMP with the ports ANY", done, aclClass, acl(allow, inbound, 9, "1", nil)),
 	features("allow ICMP with state", badParameter, aclClass,
 		acl(allow, inbound, 9, "1", wmi.Values{"Stateful": true})),

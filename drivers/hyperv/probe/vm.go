@@ -92,10 +92,6 @@ func (p *prober) define(generation int, name string, values wmi.Values) string {
 	}
 	return p.call(management, "DefineSystem", wmi.Values{
 		"SystemSettings": wmi.Settings{Class: settingsClass, Values: with(system, values)},
-		"ResourceSettings": []wmi.Settings{
-			processor.settings(wmi.Values{"VirtualQuantity": uint64(1)}),
-			memory.settings(with(memoryOf(256), wmi.Values{"DynamicMemoryEnabled": false})),
-		},
 	})
 }
 
@@ -105,7 +101,9 @@ func newName() string { return Prefix + uuid.NewString() }
 func (p *prober) newVM(generation int) *vm {
 	name := newName()
 	p.must(p.define(generation, name, nil))
-	return p.load(p.one(wmi.Virtualization, "SELECT * FROM "+settingsClass+" WHERE ElementName = "+wmi.Quote(name)))
+	v := p.load(p.one(wmi.Virtualization, "SELECT * FROM "+settingsClass+" WHERE ElementName = "+wmi.Quote(name)))
+	v.must(v.modify(memory, with(memoryOf(256), wmi.Values{"DynamicMemoryEnabled": false})))
+	return v
 }
 
 func (p *prober) load(settings wmi.Object) *vm {
@@ -174,7 +172,7 @@ func (v *vm) added(k kind, values wmi.Values) wmi.Path {
 }
 
 func (v *vm) modify(k kind, values wmi.Values) string {
-	change := []wmi.Settings{changeOf(v.part(k), values)}
+	change := []wmi.Settings{changeOf(v.part(k), k.settings(values).Values)}
 	return v.call(management, "ModifyResourceSettings", wmi.Values{"ResourceSettings": change})
 }
 
@@ -225,7 +223,7 @@ func (p *prober) newFile() string {
 
 func dynamicDisk(path string, values wmi.Values) wmi.Settings {
 	return wmi.Settings{Class: "Msvm_VirtualHardDiskSettingData", Values: with(wmi.Values{
-		"Type": uint16(3), "Format": uint16(3), "Path": path,
+		"Type": uint16(3), "Format": uint16(3), "Path": path, "BlockSize": uint32(0), "LogicalSectorSize": uint32(0),
 	}, values)}
 }
 

@@ -56,14 +56,22 @@ func (h *Host) createCheckpoint(c *call) error {
 	if err != nil {
 		return err
 	}
-	switch policy := v.config[0].number("UserSnapshotType"); {
-	case c.number("SnapshotType") != 2:
-		return notSimulated("a SnapshotType other than 2")
+	const full, recovery, applicationConsistent = 2, 32768, 1
+	kind, policy := c.number("SnapshotType"), v.config[0].number("UserSnapshotType")
+	systemType, freezes := checkpointType, policy == productionOnly
+	if kind == recovery {
+		systemType, freezes = recoveryType, settings.number("ConsistencyLevel") == applicationConsistent
+	}
+	switch {
+	case kind != full && kind != recovery:
+		return notSimulated("this SnapshotType")
+	case kind == full && settings.props != nil:
+		return unproven("a full snapshot with SnapshotSettings")
 	case v.merges > 0:
 		return refuse(codeInvalidState, "the VM is merging disks")
-	case policy == disabled:
+	case kind == full && policy == disabled:
 		return failure(unspecified, "checkpoints are disabled")
-	case policy == productionOnly && v.active() &&
+	case freezes && v.active() &&
 		(!v.booted || v.state != running || h.modeOf(v) == NoIntegrationServices):
 		return failure(unspecified, "a production checkpoint needs the guest's integration services")
 	case v.config.all(physicalDrive) != nil && !settings.flag("IgnoreNonSnapshottableDisks"):
@@ -72,7 +80,7 @@ func (h *Host) createCheckpoint(c *call) error {
 	id := newGUID()
 	checkpoint := h.rename(v.config.raw(), v.id, id)
 	checkpoint[0].set(props{
-		"ConfigurationID": id, "VirtualSystemType": checkpointType, "CreationTime": datetime(time.Now()),
+		"ConfigurationID": id, "VirtualSystemType": systemType, "CreationTime": datetime(time.Now()),
 		"ElementName": v.system.name() + time.Now().Format(" - (1/2/2006 - 15:04:05)"),
 	})
 	return h.run(c, &job{
@@ -111,7 +119,7 @@ func (h *Host) destroyCheckpoint(c *call) error {
 	if err != nil {
 		return err
 	}
-	if o.text("VirtualSystemType") != checkpointType {
+	if !slices.Contains([]string{checkpointType, recoveryType}, o.text("VirtualSystemType")) {
 		return violation{invalid("%s is not a checkpoint", o.id())}
 	}
 	if err := h.idle(v); err != nil {

@@ -35,6 +35,7 @@ func (h *Host) addHardware() {
 	}).live = func(p props) {
 		p.set(props{"FreePhysicalMemory": max(0, h.freeMiB(nil)) << 10, "LastBootUpTime": datetime(h.booted)})
 	}
+	h.addFixed("Win32_ComputerSystem", props{"Name": c.Name, "Domain": "example.org", "PartOfDomain": !c.Workgroup})
 	sockets := 2 - c.VCPUs%2
 	for i := range sockets {
 		h.addFixed("Win32_Processor", props{

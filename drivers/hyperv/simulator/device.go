@@ -109,6 +109,9 @@ func (e *edit) checkPlug(o *object) error {
 
 func (e *edit) modify(o, given *object) error {
 	k := o.kind()
+	if !given.has("ResourceType", "ResourceSubType") {
+		return unproven("a change of a device without its ResourceType and ResourceSubType")
+	}
 	if keyOf(given.text("Parent")) == keyOf(o.text("Parent")) {
 		delete(given.props, "Parent")
 	}

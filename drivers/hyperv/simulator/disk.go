@@ -23,6 +23,8 @@ func diskSettings(c *call, types ...uint64) (*object, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case !s.has("BlockSize", "LogicalSectorSize"):
+		return nil, violation{invalid("BlockSize and LogicalSectorSize must be set")}
 	case s.number("Format") == 0 || formatOf(s.text("Path")) != s.number("Format"):
 		return nil, invalid("the name %q does not fit the format", s.text("Path"))
 	case s.number("Format") != formatVHDX || !slices.Contains(types, s.number("Type")):

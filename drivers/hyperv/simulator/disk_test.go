@@ -23,7 +23,8 @@ func qemu(t testing.TB, args ...string) string {
 func (l *lab) convert(from, name string) string {
 	to := filepath.Join(l.dir, name)
 	l.do(images, "ConvertVirtualHardDisk", wmi.Values{"SourcePath": from, "VirtualDiskSettingData": wmi.Settings{
-		Class: diskClass, Values: wmi.Values{"Type": uint16(3), "Format": uint16(3), "Path": to},
+		Class: diskClass, Values: wmi.Values{"Type": uint16(3), "Format": uint16(3), "Path": to,
+			"BlockSize": uint32(0), "LogicalSectorSize": uint32(0)},
 	}})
 	return to
 }

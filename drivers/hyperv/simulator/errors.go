@@ -67,6 +67,10 @@ type violation struct{ error }
 
 func (v violation) Unwrap() error { return v.error }
 
+// unproven refuses a form of a call that neither Microsoft's documents nor a program in production has.
+// Hyper-V may accept it.
+func unproven(what string) error { return violation{invalid("%s is not known to work", what)} }
+
 func notSimulated(what string) error {
 	return violation{refuse(codeNotSupported, "%s is not simulated", what)}
 }

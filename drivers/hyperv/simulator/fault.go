@@ -22,6 +22,7 @@ const (
 	JobHangs        FaultKind = "job hangs"        // for For; with 0, until it is canceled or vmms restarts
 	JobWarns        FaultKind = "job warns"        // it succeeds with JobState 32768
 	JobGone         FaultKind = "job gone"         // the job that a call names ends, and is removed first
+	FeaturesLost    FaultKind = "features lost"    // AddFeatureSettings succeeds and adds nothing
 	VMGone          FaultKind = "VM gone"          // the VM that a call names is removed first
 	DiskFull        FaultKind = "disk full"        // a job on a virtual disk fails
 	PeerUnreachable FaultKind = "peer unreachable" // a migration fails

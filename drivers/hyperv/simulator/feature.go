@@ -19,17 +19,20 @@ var featureDefaults = map[string]props{
 	securityClass: {"AllowMacSpoofing": false, "EnableDhcpGuard": false, "EnableRouterGuard": false},
 	aclClass: {
 		"Protocol": "ANY", "LocalPort": "ANY", "RemotePort": "ANY", "LocalIPAddress": "ANY", "RemoteIPAddress": "ANY",
-		"Weight": 0, "Stateful": false, "IdleSessionTimeout": 0,
+		"Weight": 0, "Stateful": false, "IdleSessionTimeout": 255,
 	},
 }
 
 func (h *Host) addFeatures(c *call) error {
+	_, lost := h.take(FeaturesLost, c.method)
 	return h.addEach(c, "Feature", connection.class, featureClass, func(e *edit, port, given *object) (*object, error) {
 		o := h.newObject(given.class.name, props{"InstanceID": port.id() + `\` + newGUID()})
 		delete(given.props, "InstanceID")
 		o.set(featureDefaults[given.class.name])
 		o.set(given.props)
-		e.config = append(e.config, o)
+		if !lost {
+			e.config = append(e.config, o)
+		}
 		return o, e.checkFeature(o)
 	})
 }
@@ -82,13 +85,19 @@ func validACL(o *object) bool {
 		if ports := o.text(side + "Port"); ports != "" && ports != "ANY" {
 			valid = valid && hasPorts && validPorts(ports)
 		}
-		if address := o.text(side + "IPAddress"); address != "ANY" {
-			_, prefixErr := netip.ParsePrefix(address)
-			_, addressErr := netip.ParseAddr(address)
-			valid = valid && (prefixErr == nil || addressErr == nil)
-		}
+		valid = valid && validAddress(o.text(side+"IPAddress"))
 	}
-	return valid
+	return valid && o.text("RemotePort") != ""
+}
+
+// validAddress has the MaxLen of the class. Hyper-V also refuses /128 (networking-hyperv, bug 1505578).
+func validAddress(text string) bool {
+	if len(text) > 40 || strings.HasSuffix(text, "/128") {
+		return false
+	}
+	_, prefixErr := netip.ParsePrefix(text)
+	_, addressErr := netip.ParseAddr(text)
+	return text == "ANY" || prefixErr == nil || addressErr == nil
 }
 
 func validPorts(text string) bool {

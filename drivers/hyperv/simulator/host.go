@@ -1,7 +1,8 @@
 // Package simulator is a Hyper-V host for tests. It implements wmi.Service and wmi.Machine, in the
 // caller's process or over a socket, and is never linked into kilonova.
 //
-// It follows Microsoft's reference and was never compared with Windows; package probe does that.
+// It follows Microsoft's reference and was never compared with Windows; package probe does that. Where the
+// reference is silent, it accepts only the forms of calls that os-win, libvirt or libhvee use.
 // Disks are real VHDX files, for which it needs qemu-img. Time is that of package time, so
 // testing/synctest controls it.
 package simulator
@@ -40,6 +41,10 @@ type Config struct {
 	Version       string // of Windows; "" is 10.0.20348
 	VMVersion     int    // configuration version of new VMs, and the highest that runs; 0 is 10
 	NewDiskPolicy uint16 // 1 brings new disks online; 0 is 2
+
+	Workgroup     bool // the host is in no domain
+	DeniesPeers   bool // the accounts of other hosts have no rights in its Hyper-V
+	DiscoveryCHAP bool // iSCSI portals list their targets only for credentials that no volume has
 
 	// AnyStorage makes every iSCSI target exist, with LUNs 0 to 31, and every file on every SMB
 	// share. They accept any credentials.
@@ -196,6 +201,7 @@ func (h *Host) addServices() {
 		"Name": name, "ElementName": name, "EnabledState": running, "OperationalStatus": []int{2}, "HealthState": 5,
 	})
 	h.addFixed("Msvm_VirtualSystemManagementService", props{"Name": "vmms"})
+	h.addFixed("Msvm_VirtualEthernetSwitchManagementService", props{"Name": "nvspwmi"})
 	h.addFixed("Msvm_ImageManagementService", props{"Name": "vhdsvc"})
 	h.addFixed("Msvm_VirtualSystemSnapshotService", props{"Name": "vssnapsvc"})
 	h.addFixed("Msvm_VirtualSystemMigrationService", props{"Name": "migrationwmi"}).live = func(p props) {
@@ -217,7 +223,7 @@ func (h *Host) addServices() {
 		"NodeAddress": "iqn.1991-05.com.microsoft:" + strings.ToLower(name),
 	})
 	for _, name := range h.config.Switches {
-		h.addFixed(switchClass, props{"Name": newGUID(), "ElementName": name, "EnabledState": 2})
+		h.addSwitch(name)
 	}
 	for _, k := range kinds {
 		h.fixed = append(h.fixed, h.newDevice(k, `Microsoft:Definition\`+newGUID()+`\Default`, nil))

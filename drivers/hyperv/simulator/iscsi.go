@@ -13,6 +13,7 @@ import (
 
 const (
 	targetClass  = "MSFT_iSCSITarget"
+	portalClass  = "MSFT_iSCSITargetPortal"
 	sessionClass = "MSFT_iSCSISession"
 	iscsiPort    = 3260
 	anyLUNs      = 32
@@ -22,6 +23,7 @@ const (
 const (
 	connectionFailed     wmi.Code = 0xEFFF0003
 	authenticationFailed wmi.Code = 0xEFFF0009
+	targetExists         wmi.Code = 0xEFFF0018
 	invalidSession       wmi.Code = 0xEFFF001C
 	targetNotFound       wmi.Code = 0xEFFF0029
 	alreadyLoggedIn      wmi.Code = 0xEFFF003F
@@ -51,11 +53,26 @@ func (h *Host) AddTarget(portal, iqn, user, secret string, luns ...int) {
 func (h *Host) Sessions() (iqns []string) {
 	h.locked(func() {
 		for _, session := range h.stored(sessionClass, "", "") {
-			iqns = append(iqns, session.text("iqn"))
+			iqns = append(iqns, session.text("TargetNodeAddress"))
 		}
 	})
 	slices.Sort(iqns)
 	return iqns
+}
+
+// CutStorage ends the connections of all iSCSI sessions and SMB mappings for good. Windows still lists
+// them, but not the sessions' disks.
+func (h *Host) CutStorage() {
+	const unavailable = 6
+	h.locked(func() {
+		for _, session := range h.stored(sessionClass, "", "") {
+			session.set(props{"IsConnected": false, "iqn": ""})
+		}
+		h.unstore(func(o *object) bool { return o.text("iqn") != "" })
+		for _, mapping := range h.stored(mappingClass, "", "") {
+			mapping.set(props{"Status": unavailable, "unc": ""})
+		}
+	})
 }
 
 // stored returns the objects of a class in h.storage whose property has a value.
@@ -92,10 +109,22 @@ func (h *Host) discover(iqn string) {
 	}
 }
 
-func (h *Host) addPortal(c *call) error {
+func (h *Host) addStaticTarget(iqn string) error {
+	if h.stored(targetClass, "NodeAddress", iqn) != nil {
+		return comError(targetExists, "the target exists already")
+	}
+	h.discover(iqn)
+	return nil
+}
+
+// sendTargets discovers the targets of a portal.
+func (h *Host) sendTargets(portal string) error {
+	if h.config.DiscoveryCHAP {
+		return comError(authenticationFailed, "authentication failure")
+	}
 	reachable := h.config.AnyStorage
 	for iqn, t := range h.targets {
-		if slices.Contains(t.portals, portalOf(c)) {
+		if slices.Contains(t.portals, portal) {
 			reachable = true
 			h.discover(iqn)
 		}
@@ -103,7 +132,20 @@ func (h *Host) addPortal(c *call) error {
 	if !reachable {
 		return comError(connectionFailed, "connection failed")
 	}
-	c.out["CreatedTargetPortal"] = embedded(h.store("MSFT_iSCSITargetPortal", props{
+	return nil
+}
+
+func (h *Host) updatePortal(c *call) error { return h.sendTargets(c.target.text("portal")) }
+
+func (h *Host) addPortal(c *call) error {
+	if h.stored(portalClass, "portal", portalOf(c)) != nil {
+		return unproven("adding a portal twice")
+	}
+	if err := h.sendTargets(portalOf(c)); err != nil {
+		return err
+	}
+	c.out["CreatedTargetPortal"] = embedded(h.store(portalClass, props{
+		"portal":                 portalOf(c),
 		"TargetPortalAddress":    c.text("TargetPortalAddress"),
 		"TargetPortalPortNumber": cmp.Or(c.number("TargetPortalPortNumber"), iscsiPort),
 	}))
@@ -137,8 +179,10 @@ func (h *Host) logIn(c *call) error {
 
 func (h *Host) logOut(c *call) error {
 	iqn, id := c.target.text("NodeAddress"), c.text("SessionIdentifier")
-	sessions := h.stored(sessionClass, "iqn", iqn)
-	if sessions == nil || id != "" && id != sessions[0].text("SessionIdentifier") {
+	session := search(h.stored(sessionClass, "TargetNodeAddress", iqn), func(o *object) bool {
+		return id == "" || id == o.text("SessionIdentifier")
+	})
+	if session == nil {
 		return comError(invalidSession, "invalid session")
 	}
 	for _, v := range filter(h.vms, (*vm).active) {
@@ -148,13 +192,16 @@ func (h *Host) logOut(c *call) error {
 			}
 		}
 	}
-	h.unstore(func(o *object) bool { return o.text("iqn") == iqn })
+	h.unstore(func(o *object) bool { return o == session || (session.flag("IsConnected") && o.text("iqn") == iqn) })
 	return nil
 }
 
 // rescan adds the disks of new LUNs. Their numbers are never used again.
 func (h *Host) rescan(*call) error {
 	for _, session := range h.stored(sessionClass, "", "") {
+		if !session.flag("IsConnected") {
+			continue
+		}
 		iqn := session.text("iqn")
 		var luns []int
 		if t := h.targets[iqn]; t != nil {

@@ -42,10 +42,10 @@ var (
 	dvdDrive       = &kind{deviceClass, 16, "Synthetic DVD Drive", 260, controllers, nil}
 	hardDisk       = &kind{storageClass, 31, "Virtual Hard Disk", 260, []*kind{diskDrive}, props{"IOPSLimit": 0}}
 	dvd            = &kind{storageClass, 31, "Virtual CD/DVD Disk", 260, []*kind{dvdDrive}, nil}
-	adapter        = &kind{"Msvm_SyntheticEthernetPortSettingData", 10, "Synthetic Ethernet Port", 8, nil, props{
+	adapter        = &kind{"Msvm_SyntheticEthernetPortSettingData", 10, "Synthetic Ethernet Port", 64, nil, props{
 		"Address": "000000000000", "StaticMacAddress": false,
 	}}
-	connection = &kind{"Msvm_EthernetPortAllocationSettingData", 33, "Ethernet Connection", 8, []*kind{adapter}, props{
+	connection = &kind{"Msvm_EthernetPortAllocationSettingData", 33, "Ethernet Connection", 64, []*kind{adapter}, props{
 		"EnabledState": 2,
 	}}
 

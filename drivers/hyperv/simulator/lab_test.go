@@ -120,7 +120,8 @@ func (l *lab) do(service, method string, args wmi.Values) props {
 func (l *lab) disk(name, parent string) string {
 	l.Helper()
 	path := filepath.Join(l.dir, name)
-	values := wmi.Values{"Format": uint16(3), "Path": path, "Type": uint16(3), "MaxInternalSize": uint64(1 << 30)}
+	values := wmi.Values{"Format": uint16(3), "Path": path, "Type": uint16(3), "MaxInternalSize": uint64(1 << 30),
+		"BlockSize": uint32(0), "LogicalSectorSize": uint32(0)}
 	if parent != "" {
 		values["Type"], values["ParentPath"] = uint16(4), parent
 	}
@@ -193,6 +194,7 @@ func (m *machine) part(k *kind) props {
 func (m *machine) change(k *kind, property, value string) []wmi.Settings {
 	return []wmi.Settings{{Class: k.class, Values: wmi.Values{
 		"InstanceID": m.part(k).text("InstanceID"), property: []string{value},
+		"ResourceType": uint16(k.resourceType), "ResourceSubType": subTypePrefix + k.subType,
 	}}}
 }
 

@@ -12,7 +12,7 @@ type request struct {
 	Op        string
 	Namespace wmi.Namespace
 	Path      string // of an object, a file or a pipe
-	Text      string // the query, association, method or new file name
+	Text      string // the query, association, method, iSCSI target or new file name
 	Class     string
 	Args      props
 	Types     map[string]string // CIM types of Args
@@ -108,6 +108,12 @@ func (l layer) Grant(dir string) error { return l.file("Grant", dir, "") }
 
 // ClearSparse implements wmi.Machine.
 func (l layer) ClearSparse(path string) error { return l.file("ClearSparse", path, "") }
+
+// AddStaticTarget implements wmi.Machine.
+func (l layer) AddStaticTarget(name string) error {
+	_, err := l.send(context.Background(), request{Op: "AddStaticTarget", Text: name})
+	return err
+}
 
 // Space implements wmi.Machine.
 func (l layer) Space(dir string) (total, free int64, err error) {

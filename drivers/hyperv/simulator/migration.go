@@ -181,6 +181,9 @@ func (h *Host) newTransfer(c *call, v *vm) (*transfer, error) {
 		if disk == nil || t.Type != migrateStorage || given.first("HostResource") == "" {
 			return nil, violation{invalid("%q is not a hard disk that this migration can move", given.id())}
 		}
+		if !given.has("ResourceType", "ResourceSubType", "Parent", "PoolID", "IOPSLimit") {
+			return nil, unproven("moving a disk without its other settings")
+		}
 		t.Moves[disk.id()] = given.first("HostResource")
 	}
 	return t, nil
@@ -192,6 +195,8 @@ func (h *Host) admit(t *transfer) error {
 	switch reasons := h.lacks(t.Needs); {
 	case !h.role || !h.migration:
 		return failure(unspecified, "migration is disabled on the destination")
+	case h.config.DeniesPeers:
+		return failure(noAccess, "general access denied error")
 	case t.Addresses != nil && !slices.Contains(t.Addresses, h.listener()):
 		return errNoPeer
 	case reasons != nil:
@@ -206,7 +211,9 @@ func (h *Host) admit(t *transfer) error {
 	if planned != nil {
 		v.config, v.attached = planned.config.clone(), planned.attached
 	}
-	v.config[0].set(t.Settings)
+	if planned == nil && t.Type != migrateStaged { // no source shows that they reach a planned VM
+		v.config[0].set(t.Settings)
+	}
 	if err := h.reconnect(v.config); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -23,7 +24,10 @@ func (m *machine) beginMigration(to *lab, migrationType uint16) (props, wmi.Path
 	}
 	if migrationType == migrateStorage {
 		how["DestinationPlannedVirtualSystemId"] = m.id
-		args["NewResourceSettingData"] = m.change(hardDisk, "HostResource", filepath.Join(to.dir, "root.vhdx"))
+		disks := m.change(hardDisk, "HostResource", filepath.Join(to.dir, "root.vhdx"))
+		maps.Copy(disks[0].Values,
+			wmi.Values{"Parent": m.part(hardDisk)["Parent"], "PoolID": "", "IOPSLimit": uint64(0)})
+		args["NewResourceSettingData"] = disks
 	}
 	return m.begin(m.one(migrations).Path, "MigrateVirtualSystemToHost", args)
 }

@@ -30,6 +30,11 @@ func (p props) texts(name string) (texts []string) {
 	return texts
 }
 
+// has reports whether none of the properties is null.
+func (p props) has(names ...string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return p[name] == nil })
+}
+
 // first returns the first element of a list, or "".
 func (p props) first(name string) string { return append(p.texts(name), "")[0] }
 

@@ -109,7 +109,7 @@ func TestObjectsFitTheSchema(t *testing.T) {
 		m.add(connection, wmi.Values{"Parent": m.add(adapter, wmi.Values{})})
 		m.start()
 		l.logIn("iqn.a", "")
-		notes := []string{"CreationClassName", "SystemCreationClassName", "SystemName", "iqn", "lun"}
+		notes := []string{"CreationClassName", "SystemCreationClassName", "SystemName", "iqn", "lun", "portal"}
 		seen := map[string]bool{}
 		l.host.locked(func() {
 			for o := range l.host.objects() {

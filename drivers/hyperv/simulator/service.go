@@ -31,6 +31,9 @@ var methods = map[string]map[string]func(*Host, *call) error{
 		"RemoveFeatureSettings": (*Host).removeFeatures,
 	},
 	systemClass: {"RequestStateChange": (*Host).requestState, "InjectNonMaskableInterrupt": (*Host).injectNMI},
+	"Msvm_VirtualEthernetSwitchManagementService": {
+		"DefineSystem": (*Host).defineSwitch, "DestroySystem": (*Host).destroySwitch,
+	},
 	"Msvm_ImageManagementService": {
 		"CreateVirtualHardDisk": (*Host).createDisk, "ConvertVirtualHardDisk": (*Host).convertDisk,
 		"ResizeVirtualHardDisk": (*Host).resizeDisk, "GetVirtualHardDiskSettingData": (*Host).describeDisk,
@@ -50,7 +53,7 @@ var methods = map[string]map[string]func(*Host, *call) error{
 	"Win32_OperatingSystem":  {"Win32Shutdown": (*Host).shutDownHost},
 	"MSFT_Disk":              {"Online": (*Host).setOnline, "Offline": (*Host).setOnline, "Refresh": (*Host).rescan},
 	"MSFT_StorageSetting":    {"UpdateHostStorageCache": (*Host).rescan, "Get": (*Host).storageSetting},
-	"MSFT_iSCSITargetPortal": {"New": (*Host).addPortal},
+	"MSFT_iSCSITargetPortal": {"New": (*Host).addPortal, "Update": (*Host).updatePortal},
 	"MSFT_iSCSITarget":       {"Connect": (*Host).logIn, "Disconnect": (*Host).logOut},
 	"MSFT_SmbMapping":        {"Create": (*Host).mapShare, "Remove": (*Host).unmapShare},
 }
@@ -69,6 +72,8 @@ func (h *Host) handle(ctx context.Context, r request) (answer response, err erro
 			err = errStopped
 		case r.Op == "Receive":
 			err = h.admit(r.Transfer)
+		case r.Op == "AddStaticTarget":
+			err = h.addStaticTarget(r.Text)
 		case slices.Contains([]string{"Query", "Get", "Associated", "Invoke"}, r.Op):
 			h.calls++
 			answer, delay, err = h.withFaults(r)

@@ -20,6 +20,7 @@ const (
 	realizedType   = "Microsoft:Hyper-V:System:Realized"
 	plannedType    = "Microsoft:Hyper-V:System:Planned"
 	checkpointType = "Microsoft:Hyper-V:Snapshot:Realized"
+	recoveryType   = "Microsoft:Hyper-V:Snapshot:Recovery"
 
 	generation1 = "Microsoft:Hyper-V:SubType:1"
 	generation2 = "Microsoft:Hyper-V:SubType:2"
@@ -156,9 +157,8 @@ func (h *Host) defineSystem(c *call) error {
 	if err != nil {
 		return err
 	}
-	resources, err := parseAllSettings(c.texts("ResourceSettings"), resourceClass)
-	if err != nil {
-		return err
+	if len(c.list("ResourceSettings")) > 0 {
+		return unproven("DefineSystem with devices that are not copies of the host's defaults")
 	}
 	id := newGUID()
 	settings := h.newObject(settingsClass, props{
@@ -181,20 +181,6 @@ func (h *Host) defineSystem(c *call) error {
 	e.addBuiltIn()
 	delete(given.props, "InstanceID")
 	if err := e.setSystem(given); err != nil {
-		return err
-	}
-	for _, r := range resources {
-		if r.class.name == processor.class || r.class.name == memory.class {
-			delete(r.props, "InstanceID")
-			err = e.modify(search(e.config, func(o *object) bool { return o.class == r.class }), r)
-		} else {
-			_, err = e.add(r)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if err := e.checkSize(); err != nil {
 		return err
 	}
 	return h.run(c, &job{
@@ -257,7 +243,7 @@ func (e *edit) setSystem(given *object) error {
 	switch {
 	case !second && settings.text("VirtualSystemSubType") != generation1:
 		return invalid("unknown generation")
-	case changes(settings, given, "VirtualSystemSubType") || changes(settings, given, dataRoots...):
+	case changes(settings, given, "VirtualSystemSubType"), changes(settings, given, dataRoots...) && !e.vm.planned():
 		return refuse(guessFixedSetting, "the generation and the data roots cannot be changed")
 	case second && order != nil:
 		return invalid("generation 2 has no BootOrder")

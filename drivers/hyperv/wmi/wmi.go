@@ -79,8 +79,8 @@ type Service interface {
 	Close() error
 }
 
-// Machine has the operations on files and pipes in which a Hyper-V host differs from others. Errors
-// wrap ErrInUse, ErrDiskFull or fs.ErrPermission where one applies.
+// Machine has the operations on files, pipes and iSCSI in which a Hyper-V host differs from others.
+// Errors wrap ErrInUse, ErrDiskFull or fs.ErrPermission where one applies.
 type Machine interface {
 	// Remove is os.RemoveAll.
 	Remove(path string) error
@@ -93,6 +93,9 @@ type Machine interface {
 	Grant(dir string) error
 	// ClearSparse removes the sparse attribute of a file, with which Hyper-V refuses it.
 	ClearSparse(path string) error
+	// AddStaticTarget makes an iSCSI target known without discovery, until Windows restarts. WMI has no
+	// method for that.
+	AddStaticTarget(name string) error
 	// Dial connects to a named pipe, \\.\pipe\NAME.
 	Dial(ctx context.Context, pipe string) (net.Conn, error)
 }

@@ -192,6 +192,7 @@ func TestHyperV(t *testing.T) {
 		f := startHyperV(t, program, "")
 		id := f.create()
 		f.refuseWhatHostsLack(id)
+		f.refuseWhatTheGuestCannot(id)
 		f.live(id)
 		f.openstack("server delete", id)
 		f.awaitEmpty()
@@ -221,6 +222,8 @@ func (f *hyperVFleet) create() string {
 	drive, err := os.ReadFile(filepath.Join(host.dir, "client", "config-drives", id))
 	require.NoError(t, err)
 	require.True(t, bytes.Contains(drive, []byte(`"ip_address":"192.0.2.`)), "the config drive has the address")
+	require.Equal(t, "True", f.openstack("server show -f value -c config_drive", id))
+	require.Equal(t, id, f.openstack("server list -f value -c ID --config-drive"))
 
 	rule := f.openstack("security group rule create -f value -c id --protocol tcp --dst-port 3389 web")
 	f.awaitACL(ins.Host, "3389", true)
@@ -252,10 +255,41 @@ func (f *hyperVFleet) refuseWhatHostsLack(id string) {
 	}
 	_, err := f.admin.try("server", "add", "network", id, "overlay")
 	require.ErrorContains(f.t, err, noVXLAN)
-	_, err = f.admin.try("server", "add", "network", id, "lab")
-	require.ErrorContains(f.t, err, "only while it is off")
 	_, err = f.admin.try("server", "add", "volume", id, "ours")
 	require.ErrorContains(f.t, err, noVolumes)
+}
+
+// refuseWhatTheGuestCannot wants each request refused without an action.
+func (f *hyperVFleet) refuseWhatTheGuestCannot(id string) {
+	t := f.t
+	disk := filepath.Join(t.TempDir(), "disk")
+	require.NoError(t, os.WriteFile(disk, make([]byte, 512), 0o600))
+	f.openstack("image create --property hw_firmware_type=uefi --property hw_disk_bus=ide unfit --file", disk)
+	f.openstack("flavor create --ram 128 --disk 1 --property quota:cpu_quota=5000 unfit")
+	for _, test := range [][2]string{
+		{"server add network ID lab", "only while it is off"},
+		{"server remove network ID lab", "only while it is off"},
+		{"server rebuild --image unfit ID", "generation 2 has no IDE"},
+		{"server rescue --image unfit ID", "needs a virtual machine of generation 2"},
+		{"server resize --flavor unfit ID", "cannot provide quota:cpu_quota"},
+	} {
+		_, err := f.admin.try(strings.Fields(strings.Replace(test[0], "ID", id, 1))...)
+		require.ErrorContains(t, err, test[1])
+	}
+	require.Equal(t, "create", f.openstack("server event list -f value -c Action", id))
+
+	f.do("server stop", id, "SHUTOFF")
+	f.openstack("port create --network lab second")
+	f.openstack("server add port", id, "second")
+	f.openstack("server remove port", id, "second")
+	eventually(t, time.Minute, "the port is free", func() error {
+		device := f.openstack("port show -f value -c device_id second")
+		if device != "" {
+			return fmt.Errorf("it belongs to %s", device)
+		}
+		return nil
+	})
+	f.do("server start", id, "ACTIVE")
 }
 
 // live takes an instance through its life.
@@ -348,18 +382,21 @@ func testHyperVVolumes(t *testing.T, simulatorProgram string) {
 		require.Contains(t, v.Connector.Initiator, "com.microsoft")
 		require.Equal(t, "win32", v.Connector.OSType)
 	})
-	attach("rbd", map[string]any{"name": "pool/image"})
-	eventually(t, time.Minute, "the refusal of RBD", func() error {
-		if out := f.cli("operation", "list", "-json"); !strings.Contains(out, "which the driver hyperv cannot attach") {
-			return fmt.Errorf("status: %s", out)
-		}
-		return nil
-	})
+	for why, v := range map[string]cindertest.Volume{
+		"which the driver hyperv cannot attach": {Protocol: "rbd", Info: map[string]any{"name": "pool/image"}},
+		"read-only": {Protocol: "iscsi",
+			Info: map[string]any{"access_mode": "ro", "qos_specs": nil}},
+	} {
+		v.Project = project
+		_, err := f.cloud.send(http.MethodPost, attachments, `{"volumeAttachment": {"volumeId": "`+cinder.Add(v)+`"}}`)
+		require.ErrorContains(t, err, "400")
+		require.ErrorContains(t, err, why)
+	}
 
 	f.do("server reboot --hard", id, "ACTIVE")
 	next := f.do("server migrate --live-migration", id, "ACTIVE").Host
 	require.NotEqual(t, host, next)
-	awaitCinder("available", "in-use @"+next, "in-use @"+next)
+	awaitCinder("available", "available", "in-use @"+next, "in-use @"+next)
 	sessions, err := f.hosts[next].Sessions(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"iqn.2010-10.org.openstack:" + lun}, sessions)
@@ -368,7 +405,7 @@ func testHyperVVolumes(t *testing.T, simulatorProgram string) {
 
 	_, err = f.cloud.send(http.MethodDelete, attachments+"/"+file, "")
 	require.NoError(t, err)
-	awaitCinder("available", "available", "in-use @"+next)
+	awaitCinder("available", "available", "available", "in-use @"+next)
 	for _, a := range append(f.servers, f.clients...) {
 		found, _ := exec.Command("grep", "-rl", "-e", chapSecret, "-e", smbPassword, a.dir).Output()
 		require.Empty(t, string(found), "files with a secret")
@@ -376,5 +413,5 @@ func testHyperVVolumes(t *testing.T, simulatorProgram string) {
 	}
 	f.openstack("server delete", id)
 	f.awaitEmpty()
-	awaitCinder("available", "available", "available")
+	awaitCinder("available", "available", "available", "available")
 }

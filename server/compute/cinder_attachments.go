@@ -19,7 +19,13 @@ func (c *cinderVolumes) AttachVolume(ctx context.Context, caller policy.Caller, 
 			a, err = c.attach(ctx, caller, ins, disk)
 			return err
 		})
-	return a, err
+	if err != nil {
+		return nil, err
+	}
+	if err := awaitHyperVVolume(ctx, c.core, ins, structs.VolumeID(spec.VolumeID), caller.RequestID); err != nil {
+		return nil, err
+	}
+	return a, nil
 }
 
 // DetachVolume refuses a volume that Cinder is about to swap.

@@ -48,6 +48,9 @@ func (c *clusterNetworks) AttachInterface(ctx context.Context, caller policy.Cal
 	if err := c.checkHostCarries(ctx, ins, port); err != nil {
 		return nil, err
 	}
+	if err := checkHyperVHotplug(ins); err != nil {
+		return nil, err
+	}
 	port.Tag = spec.Tag
 	if port.New != nil {
 		port.New.Port.ID = structs.PortID(nomadlike.NewUUID())
@@ -117,13 +120,18 @@ func waitFor(ctx context.Context, core nomadlike.Core, id structs.OperationID) e
 		return structs.Errorf(structs.KindTimeout, "the interface is not attached yet: see the actions of the instance")
 	case op.Status == instances.OpCancelled:
 		return conflict("The attachment was canceled, for example because instance %s is being deleted", op.InstanceID)
-	case op.Status != instances.OpSucceeded &&
-		(op.ErrorKind == structs.KindInvalid || op.ErrorKind == structs.KindNotSupported): // as public as in a fault
+	case wasRefused(op):
 		return invalid("Failed to attach network adapter device to %s: %s", op.InstanceID, op.Error)
 	case op.Status != instances.OpSucceeded:
 		return structs.Errorf(structs.KindInternal, "Failed to attach network adapter device to %s", op.InstanceID)
 	}
 	return nil
+}
+
+// wasRefused reports whether an operation has failed with an error that is as public as that of a fault.
+func wasRefused(op *instances.Operation) bool {
+	return op.Status == instances.OpFailed &&
+		(op.ErrorKind == structs.KindInvalid || op.ErrorKind == structs.KindNotSupported)
 }
 
 // DetachInterface begins to remove an interface from an instance.
@@ -136,6 +144,9 @@ func (c *clusterNetworks) DetachInterface(ctx context.Context, caller policy.Cal
 	p := networks.GetPort(rd, structs.PortID(portID))
 	if p == nil || p.DeviceID != string(ins.ID) {
 		return NoPort(portID)
+	}
+	if err := checkHyperVHotplug(ins); err != nil {
+		return err
 	}
 	op := newOperation(caller, ins, instances.OpDetachInterface)
 	op.Args.PortID = p.ID

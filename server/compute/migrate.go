@@ -67,6 +67,9 @@ func (s *Service) resize(ctx context.Context, caller policy.Caller, id structs.I
 	if err := checkHardware(rd, f.HardwareInput(ins.ImageProps)); err != nil {
 		return err
 	}
+	if err := checkHyperVKeys(ins, f, ins.ImageProps, hyperVGeneration(ins)); err != nil {
+		return err
+	}
 	op := newOperation(caller, ins, instances.OpResize)
 	op.Args.NewFlavor, op.Args.SameHost, op.Args.Confirm = f, s.ResizeToSameHost, confirm
 	return s.move(ctx, caller, op, diskConfig)

@@ -122,6 +122,9 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 		if err != nil {
 			return err
 		}
+		if err := checkHyperVRescue(ins, img.Properties); err != nil {
+			return err
+		}
 		op.Args.ImageID, op.Args.Boot = img.ID, new(instances.BootImagesOf(img.Properties))
 	}
 	return s.start(ctx, caller, op)

@@ -75,6 +75,9 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 		img.Properties); why != "" && img.ID != ins.ImageID {
 		return invalid("The instance cannot be rebuilt with image %s: %s.", img.ID, why)
 	}
+	if err := checkHyperVKeys(ins, &ins.Flavor, img.Properties, 0); err != nil {
+		return err
+	}
 	if spec.Metadata != nil {
 		if err := checkMetadata(instances.UserQuotaLimits(rd, ins.ProjectID, ""), *spec.Metadata); err != nil {
 			return err

@@ -86,6 +86,21 @@ func TestTwinsAndForeignMachines(t *testing.T) {
 	require.Len(t, l.sim.VMs(), 1, "the one in another folder stays")
 }
 
+func TestLateTwinsLeaveAStoppedGuestItsDevices(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	spec := l.create(l.spec())
+	l.stop(spec)
+	g := l.guest(spec)
+	values := dataRoots(g.folder(g.id))
+	values["ElementName"] = namePrefix + g.id
+	for range 20 { // their GUIDs are random
+		require.NoError(t, g.do(l.ctx(), systemService, "DefineSystem",
+			wmi.Values{"SystemSettings": wmi.Settings{Class: settingsClass, Values: values}}))
+	}
+	l.requireAsRecorded(spec)
+}
+
 func TestEventsOutliveTheirSubscription(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, simulator.Config{}).start()

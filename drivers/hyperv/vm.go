@@ -68,6 +68,7 @@ type vmSetting struct {
 	setting
 	ElementName, VirtualSystemIdentifier, VirtualSystemSubType, ConfigurationDataRoot string
 	VirtualSystemType                                                                 string
+	Notes                                                                             []string
 	BootSourceOrder                                                                   []wmi.Path
 }
 
@@ -152,12 +153,19 @@ func (h *host) find(ctx context.Context, id string) ([]*vm, error) {
 	return found, nil
 }
 
-// byPrecedence puts a virtual machine that is not off before its twins.
+// defined reports whether define has completed the virtual machine once. It writes the note last.
+func (v *vm) defined() bool { return strings.Join(v.setting.Notes, "") != "" }
+
+// byPrecedence puts a virtual machine that is not off before its twins, and then one that has its devices.
 func byPrecedence(a, b *vm) int {
 	switch {
 	case a.EnabledState != off && b.EnabledState == off:
 		return -1
 	case a.EnabledState == off && b.EnabledState != off:
+		return 1
+	case a.defined() && !b.defined():
+		return -1
+	case !a.defined() && b.defined():
 		return 1
 	}
 	return strings.Compare(a.guid(), b.guid())

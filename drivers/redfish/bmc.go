@@ -48,11 +48,15 @@ type manager struct {
 	Actions         struct{ Oem map[string]json.RawMessage }
 }
 
+// newTransport keeps no connection, as sushy does, because some BMCs fail on persistent ones. Compression
+// would change ETags.
+func newTransport(c *config) http.RoundTripper {
+	return &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true, DisableCompression: true}
+}
+
 // dial reads the machine's system. It uses basic authentication, because the sessions of a driver
 // that dies would use up the few that a BMC has.
-func dial(ctx context.Context, c *config, pause time.Duration) (*bmc, error) {
-	// Compression changes ETags.
-	transport := &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true, DisableCompression: true}
+func dial(ctx context.Context, c *config, transport http.RoundTripper, pause time.Duration) (*bmc, error) {
 	client, err := gofish.ConnectContext(ctx, gofish.ClientConfig{Endpoint: "https://" + c.url.Host,
 		Username: c.machine.Username, Password: c.machine.Password, BasicAuth: true,
 		HTTPClient: &http.Client{Timeout: requestTimeout, CheckRedirect: redirect.Check,
@@ -146,14 +150,14 @@ func (b *bmc) powerOff(grace time.Duration) error {
 }
 
 // bootMedium starts the machine anew from the medium at url.
-func (b *bmc) bootMedium(url string) error {
+func (b *bmc) bootMedium(url string, allowOnce bool) error {
 	if err := b.powerOff(0); err != nil {
 		return err
 	}
 	if err := b.insertMedium(url); err != nil {
 		return fmt.Errorf("insert the medium: %w", err)
 	}
-	if err := b.selectCD(); err != nil {
+	if err := b.selectCD(allowOnce); err != nil {
 		return fmt.Errorf("set the boot device: %w", err)
 	}
 	return b.powerOn()

@@ -8,6 +8,7 @@ package redfish
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -41,7 +42,10 @@ type Driver struct {
 	events fanout.Hub[driver.Event]
 	wake   chan struct{} // ends the pause of run
 	locks  fencing.Locks // see lock
-	pause  time.Duration // see bmc.pause
+
+	// Tests replace these.
+	pause     time.Duration // see bmc.pause
+	transport func(*config) http.RoundTripper
 
 	configuring sync.Mutex // serializes Configure and Close
 	// The first Configure sets these.
@@ -62,7 +66,7 @@ type Driver struct {
 // NewDriver returns the driver of one host, for driver.ServeConfig.
 func (s *Server) NewDriver(logger hclog.Logger) driver.Driver {
 	return &Driver{server: s, logger: logger, wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		pause: time.Second}
+		pause: time.Second, transport: newTransport}
 }
 
 // Configure implements driver.Driver. It also has the inventory read again, and repeats a wipe that

@@ -52,11 +52,12 @@ func runConformance(t *testing.T, profile testbmc.Profile) {
 	conformance.Run(t, func(t testing.TB) *conformance.Harness {
 		l := newLabOf(t, profile)
 		l.settings["poll_interval"] = "1s"
+		l.settings["allow_boot_once"] = true
 		l.set("url", l.bmc.URL+"/redfish/v1/Systems/1")
 		l.set("disk_gib", testbmc.DiskGiB) // the suite wants a whole inventory at once, before any boot
 		return &conformance.Harness{Config: l.json(), OneGuest: true, Timeout: time.Minute,
 			New: func(logger hclog.Logger) driver.Driver {
-				return allowed{newDriver(logger), l}
+				return allowed{l.newDriver(logger), l}
 			},
 			Spec:           func(testing.TB) *driver.InstanceSpec { return l.spec("a system") },
 			StubbornSpec:   func(testing.TB) *driver.InstanceSpec { return l.spec(stubbornDisk) },
@@ -247,8 +248,9 @@ func TestRefusedSpecs(t *testing.T) {
 
 func TestUnhealthyMachines(t *testing.T) {
 	t.Parallel()
-	l := newLab(t).start()
-	l.await("available")
+	l := newLab(t)
+	l.https = true
+	l.start().await("available")
 	l.settings["password"] = "another-s3cret"
 	require.NoError(t, l.configure())
 	require.False(t, l.await("wrong credentials operator:[hidden]").Healthy)

@@ -55,7 +55,8 @@ func (d *Driver) poke() {
 func (d *Driver) connect(ctx context.Context) (*bmc, error) {
 	r, _ := d.current()
 	system := r.System
-	b, err := dial(ctx, d.settings(), d.pause)
+	c := d.settings()
+	b, err := dial(ctx, c, d.transport(c), d.pause)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +176,7 @@ func (d *Driver) boot(b *bmc) error {
 	if err != nil {
 		return err
 	}
-	if err := b.bootMedium(jobURL(c, token) + "/" + mediumFile); err != nil {
+	if err := b.bootMedium(jobURL(c, token)+"/"+mediumFile, c.AllowBootOnce); err != nil {
 		return err
 	}
 	return d.update(func(r *record) {
@@ -185,10 +186,13 @@ func (d *Driver) boot(b *bmc) error {
 	})
 }
 
-// finish ends the job. A failure is recorded even if the BMC does not park the machine.
+// finish ends the job. A failure is recorded even if the BMC does not park the machine, except that
+// a wipe does not end before the machine is off: the previous user's system may be running.
 func (d *Driver) finish(b *bmc, result string) error {
 	parked := b.park()
-	if parked != nil && (result == resultOK || b.ctx.Err() != nil) {
+	r, _ := d.current()
+	stillOn := r.Stage == stageWiping && !b.isOff()
+	if parked != nil && (result == resultOK || stillOn || b.ctx.Err() != nil) {
 		return parked
 	}
 	err := d.update(func(r *record) {

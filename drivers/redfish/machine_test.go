@@ -3,6 +3,7 @@ package redfish
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -41,7 +42,8 @@ type fakeMachine struct {
 	result   string // reported instead of doing a job, unless ""
 	stalled  string // the request before which the medium waits
 	disks    int    // that the medium sees
-	released bool   // the medium is that of a release, which does not report that number
+	gib      int    // of those together
+	released bool   // the medium is that of a release, which does not report those numbers
 	running  sync.WaitGroup
 }
 
@@ -62,6 +64,7 @@ func (m *fakeMachine) Start(cd string) error {
 	for _, match := range regexp.MustCompile(`(\w+)=(.*)`).FindAllStringSubmatch(string(medium), -1) {
 		job[match[1]] = match[2]
 	}
+	job["url"] = strings.Replace(job["url"], bootID, rand.Text(), 1)
 	m.with(func() { m.boots++ })
 	m.running.Go(func() { m.runMedium(ctx, job) })
 	return err
@@ -89,7 +92,7 @@ func (m *fakeMachine) runMedium(ctx context.Context, job map[string]string) {
 	want, _ := strconv.Atoi(job["disk_count"])
 	m.with(func() {
 		if !m.released {
-			report += fmt.Sprint("?disks=", m.disks)
+			report += fmt.Sprint("?disks=", m.disks, "&bytes=", m.gib<<30)
 		}
 		if m.disks < want {
 			result = fmt.Sprintf("the medium sees %d of %d disks", m.disks, want)
@@ -151,13 +154,14 @@ type lab struct {
 	settings map[string]any
 	dir      string
 	d        *Driver
+	https    bool         // the driver reaches the BMC by the network
 	log      bytes.Buffer // may be read after stop
 }
 
 func newLab(t testing.TB) *lab { return newLabOf(t, testbmc.Profiles["standard"]) }
 
 func newLabOf(t testing.TB, p testbmc.Profile) *lab {
-	l := &lab{t: t, machine: &fakeMachine{disk: "old data", disks: 1}, dir: t.TempDir()}
+	l := &lab{t: t, machine: &fakeMachine{disk: "old data", disks: 1, gib: testbmc.DiskGiB}, dir: t.TempDir()}
 	l.bmc = testbmc.Start(t, p, l.machine, strings.ToUpper(testMAC))
 	l.settings = map[string]any{"listen": testport.Reserve(t), "username": testbmc.Username,
 		"password": testbmc.Password, "ca_file": l.bmc.CAFile, "poll_interval": "200ms",
@@ -195,16 +199,19 @@ func (l *lab) configure() error {
 	return l.d.Configure(l.t.Context(), &driver.Configuration{Settings: l.json(), DataDir: l.dir})
 }
 
-func newDriver(logger hclog.Logger) *Driver {
+func (l *lab) newDriver(logger hclog.Logger) *Driver {
 	d := new(Server).NewDriver(logger).(*Driver)
-	d.pause = 10 * time.Millisecond
+	d.pause = time.Millisecond
+	if !l.https {
+		d.transport = func(*config) http.RoundTripper { return l.bmc }
+	}
 	return d
 }
 
 // start starts a driver, in place of an earlier one.
 func (l *lab) start() *lab {
 	l.stop()
-	l.d = newDriver(hclog.New(&hclog.LoggerOptions{Output: &l.log, Level: hclog.Trace}))
+	l.d = l.newDriver(hclog.New(&hclog.LoggerOptions{Output: &l.log, Level: hclog.Trace}))
 	l.t.Cleanup(l.stop)
 	require.NoError(l.t, l.configure())
 	return l

@@ -2,6 +2,7 @@ package redfish
 
 import (
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
+// bootOnce has the makers that select the CD for one boot.
+var bootOnce = []string{"lenovo", "dell10"}
+
 func TestMakers(t *testing.T) {
 	t.Parallel()
 	profiles := maps.Clone(testbmc.Profiles)
@@ -18,8 +22,10 @@ func TestMakers(t *testing.T) {
 	for name, profile := range profiles {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			l := newLabOf(t, profile).start()
-			inventory := l.await("available").Inventory
+			l := newLabOf(t, profile)
+			l.https = name == "dell10" // its ETags depend on the transport
+			l.settings["allow_boot_once"] = slices.Contains(bootOnce, name)
+			inventory := l.start().await("available").Inventory
 			l.stop()
 			l.log.Reset() // a new machine of HPE is unhealthy until it boots
 			l.start()
@@ -53,5 +59,45 @@ func TestRefusedShutdownCutsThePower(t *testing.T) {
 	require.NoError(t, err)
 	l.bmc.Refuse("GracefulShutdown")
 	require.NoError(t, l.d.Stop(t.Context(), &driver.StopRequest{InstanceRef: spec.InstanceRef, Timeout: time.Hour}))
+	require.False(t, l.machine.Running())
+}
+
+func TestBootOnceNeedsPermission(t *testing.T) {
+	t.Parallel()
+	for _, name := range bootOnce {
+		l := newLabOf(t, testbmc.Profiles[name]).start()
+		require.Contains(t, l.await("clean failed").Checks[0].Text, "want allow_boot_once")
+		require.Equal(t, "old data", l.machine.content())
+		l.settings["allow_boot_once"] = true
+		require.NoError(t, l.configure())
+		l.await("available")
+	}
+}
+
+func TestFailedTaskStartsNothing(t *testing.T) {
+	t.Parallel()
+	for state, status := range map[string]string{"Exception": "Warning", "Completed": "Critical"} {
+		l := newLabOf(t, testbmc.Profiles["dell10"])
+		l.settings["allow_boot_once"] = true
+		l.bmc.FailTasks(state, status, "cannot import")
+		require.Contains(t, l.start().await("clean failed").Checks[0].Text, "cannot import")
+		require.False(t, l.machine.Running())
+		require.Empty(t, l.bmc.Image())
+	}
+}
+
+func TestLostConnection(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.https = true
+	l.start().await("available")
+	spec := l.spec("image")
+	_, err := l.d.Create(t.Context(), spec)
+	require.NoError(t, err)
+	stop := &driver.StopRequest{InstanceRef: spec.InstanceRef}
+	l.bmc.Drop(failedAttempts)
+	require.ErrorIs(t, l.d.Stop(t.Context(), stop), driver.ErrUnavailable)
+	l.bmc.Drop(failedAttempts - 1)
+	require.NoError(t, l.d.Stop(t.Context(), stop))
 	require.False(t, l.machine.Running())
 }

@@ -46,8 +46,9 @@ func (r *record) enter(s stage) {
 
 // wiped is what the last complete wipe has erased.
 type wiped struct {
-	Disks int   `json:"disks"`
-	Bytes int64 `json:"bytes"` // of those that the BMC has named
+	Disks  int   `json:"disks"`
+	Bytes  int64 `json:"bytes"`  // of those that the BMC has named
+	Erased int64 `json:"erased"` // bytes, as the medium has counted them; 0 with that of an earlier release
 }
 
 // guest is the instance that has the machine.
@@ -71,10 +72,12 @@ type job struct {
 	Image    string    `json:"image,omitempty"`
 	Deadline time.Time `json:"deadline,omitzero"` // zero until the machine was started
 	Begun    bool      `json:"begun,omitempty"`   // the medium has called
+	BootID   string    `json:"boot_id,omitempty"` // of that call; see bootID
 	Result   string    `json:"result,omitempty"`  // resultOK, or what went wrong
 	// Disks is the number that the medium waits for, and with the result the number that it has found.
-	Disks   int  `json:"disks,omitempty"`
-	Checked bool `json:"checked,omitempty"` // by checkWipe
+	Disks   int   `json:"disks,omitempty"`
+	Erased  int64 `json:"erased,omitempty"`  // as in wiped
+	Checked bool  `json:"checked,omitempty"` // by checkWipe
 }
 
 const resultOK = "ok"

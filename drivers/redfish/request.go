@@ -59,7 +59,7 @@ func (t retrying) RoundTrip(original *http.Request) (resp *http.Response, err er
 // attemptsFor returns how often a request with that outcome is sent. It replaces the body of a refusal
 // with a copy, which needs no Close.
 func attemptsFor(resp *http.Response, err error) int {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		return failedAttempts
 	}
 	if err != nil || resp.StatusCode < http.StatusBadRequest {
@@ -169,14 +169,16 @@ func (b *bmc) awaitTask(path string) error {
 		}
 		defer resp.Body.Close()
 		var task struct {
-			TaskState string
-			Messages  []struct{ Message string }
+			TaskState  string
+			TaskStatus common.Health
+			Messages   []struct{ Message string }
 		}
 		_ = json.NewDecoder(resp.Body).Decode(&task) // a monitor may send no body
-		switch task.TaskState {
-		case "Exception", "Killed", "Cancelled":
+		aborted := slices.Contains([]string{"Exception", "Killed", "Cancelled"}, task.TaskState)
+		switch {
+		case aborted || task.TaskStatus == common.CriticalHealth: // a task can be Completed with errors
 			return false, fmt.Errorf("the task %s has failed: %v", path, task.Messages)
-		case "":
+		case task.TaskState == "":
 			return resp.StatusCode != http.StatusAccepted, nil
 		}
 		return task.TaskState == "Completed", nil

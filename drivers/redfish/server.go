@@ -33,6 +33,11 @@ type Server struct {
 
 const mediumFile = "medium.iso"
 
+// bootID is shell code that the medium appends to the job's URL. Its value is only in the machine's memory,
+// so a system that starts after a reset cannot continue a wipe. As a part of the job, it also works with
+// the media of earlier releases.
+const bootID = "$(cat /proc/sys/kernel/random/boot_id)"
+
 func jobURL(c *config, token string) string { return "https://" + c.Listen + "/" + token }
 
 // add serves the jobs of d. The first driver starts the server.
@@ -49,8 +54,11 @@ func (s *Server) add(d *Driver, address, dataDir string) error {
 			return driver.Errorf(driver.KindUnavailable, "serve the medium: %v", err)
 		}
 		mux := http.NewServeMux()
-		mux.Handle("GET /{token}/{name}", s.handler((*Driver).serveFile))
-		mux.Handle("POST /{token}/{name}", s.handler((*Driver).serveReport))
+		// The BMC has no boot id, nor has a job that an earlier release has begun.
+		for _, path := range []string{"/{token}/{name}", "/{token}/{boot}/{name}"} {
+			mux.Handle("GET "+path, s.handler((*Driver).serveFile))
+			mux.Handle("POST "+path, s.handler((*Driver).serveReport))
+		}
 		server := &http.Server{Addr: address, Handler: mux, ReadHeaderTimeout: requestTimeout,
 			IdleTimeout: requestTimeout, TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}},
 			ErrorLog: d.logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
@@ -155,9 +163,10 @@ func (d *Driver) medium(f *os.File, r jobRequest) (io.ReaderAt, error) {
 		}
 		action, size = "deploy", info.Size()
 	}
-	// No value has a character that a shell would interpret.
+	url := jobURL(c, r.record.Job.Token) + "/" + bootID
+	// No other value has a character that a shell would interpret.
 	return withJob(f, r.record.Job.Slot, fmt.Sprintf("action=%s\nurl=%s\npin=%s\nmac=%s\naddress=%s\ngateway=%s\n"+
-		"disk_serial=%s\ndisk_count=%d\nimage_size=%d\n", action, jobURL(c, r.record.Job.Token), r.pin, h.mac(),
+		"disk_serial=%s\ndisk_count=%d\nimage_size=%d\n", action, url, r.pin, h.mac(),
 		m.Address, m.Gateway, m.DiskSerial, r.record.Job.Disks, size))
 }
 
@@ -176,18 +185,26 @@ func (d *Driver) serveReport(w http.ResponseWriter, r jobRequest) error {
 	if result != resultOK {
 		result = cmp.Or(d.presentable(result), "the medium has reported no reason")
 	}
-	disks, _ := strconv.Atoi(r.URL.Query().Get("disks")) // the media of earlier releases send none
+	// The media of earlier releases send neither.
+	disks, _ := strconv.Atoi(r.URL.Query().Get("disks"))
+	erased, _ := strconv.ParseInt(r.URL.Query().Get("bytes"), 10, 64)
+	boot := r.PathValue("boot")
 	defer d.poke()
 	return d.update(func(now *record) {
 		j := &now.Job
-		if j.Token != r.record.Job.Token {
+		if j.Token != r.record.Job.Token || j.Result != "" {
 			return
 		}
 		if !j.Begun {
 			j.Begun, j.Deadline = true, time.Now().Add(limit)
+			j.BootID = boot
 		}
-		if name == "result" && j.Result == "" {
-			j.Result, j.Disks = result, max(j.Disks, disks)
+		switch {
+		case now.Stage == stageWiping && boot != j.BootID:
+			j.Result = "the machine has restarted during the wipe"
+		case name == "result":
+			j.Result = result
+			j.Disks, j.Erased = max(j.Disks, disks), erased
 		}
 	})
 }

@@ -73,6 +73,9 @@ type BMC struct {
 	changes  int  // for the ETag
 	settling bool // see Profile.busy
 	pending  *delayed
+
+	taskFailure object
+	drops       int
 }
 
 // certificate is that of all BMCs. Each request has a handshake, and httptest's RSA key makes those slow.
@@ -112,6 +115,20 @@ func (b *BMC) Refuse(action string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.refusing = action
+}
+
+// FailTasks makes tasks end without effect, with that TaskState and TaskStatus.
+func (b *BMC) FailTasks(state, status, message string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.taskFailure = object{"TaskState": state, "TaskStatus": status, "Messages": []object{{"Message": message}}}
+}
+
+// Drop closes the connections of the next n requests for a change, without an answer or an effect.
+func (b *BMC) Drop(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.drops = n
 }
 
 // UUID returns that of the system, which no other BMC has at first.
@@ -158,6 +175,9 @@ func (b *BMC) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch user, password, _ := r.BasicAuth(); {
 	case r.URL.Path != "/redfish/v1/" && (user != Username || password != Password):
 		fail(http.StatusUnauthorized, "wrong credentials "+user+":"+password)
+	case r.Method != http.MethodGet && b.drops > 0:
+		b.drops--
+		panic(http.ErrAbortHandler)
 	case r.Method != http.MethodGet:
 		if err := b.change(r); err != nil {
 			why := refusal{status: http.StatusBadRequest}
@@ -182,6 +202,16 @@ func (b *BMC) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// RoundTrip implements http.RoundTripper without a connection, whose handshake costs more than the request.
+func (b *BMC) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	answer := httptest.NewRecorder()
+	b.ServeHTTP(answer, r)
+	return answer.Result(), nil
+}
+
 // Client is like the HTTP client of most BMCs: it does not verify certificates.
 var Client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
-	TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	TLSClientConfig: &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}}}

@@ -123,6 +123,9 @@ func (b *BMC) importConfiguration(body object) error {
 		return errors.New("invalid configuration")
 	}
 	b.pending = &delayed{path: task, apply: func() { b.boot[target], b.boot[enabled] = dellCD, "Once" }}
+	if b.taskFailure != nil {
+		b.pending.apply = func() {}
+	}
 	return nil
 }
 

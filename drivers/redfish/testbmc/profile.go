@@ -5,6 +5,7 @@ package testbmc
 type Profile struct {
 	manufacturer string
 	firmware     string
+	managerLink  string // the name of the system's link, if it is not ManagedBy
 
 	blindWhileOff bool    // names no storage while the machine is off
 	busy          refusal // answers the first power-on after a power-off
@@ -59,7 +60,8 @@ var Profiles = map[string]Profile{
 	"dell10": {manufacturer: "Dell Inc.", firmware: "1.20.25.00", drivesAtSystem: true, slowEject: true,
 		cdTarget: dellCD, inSettings: []string{target, enabled, mode},
 		busy: refusal{409, "Base.1.18.ActionParameterValueConflict"}},
-	"cisco": {manufacturer: "Cisco Systems Inc", consoleDrives: true},
+	"huawei": {manufacturer: "Huawei", managerLink: "Managers", etags: etagRequired},
+	"cisco":  {manufacturer: "Cisco Systems Inc", consoleDrives: true},
 	"ami": {manufacturer: "AMI", wholeBoot: true, etags: etagRequired,
 		parameters: []string{"TransferProtocolType", "TransferMethod", "UserName"}},
 	"asrockrack": {manufacturer: "ASRockRack", wholeBoot: true, etags: etagRequired},

@@ -1,6 +1,7 @@
 package testbmc
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 )
@@ -20,8 +21,17 @@ const (
 // Hardware is what a BMC says of its machine, which has one storage controller.
 type Hardware struct {
 	CPUs, MemoryMiB int
-	Drives          []string // the state of each; all have DiskGiB, and the first has DiskSerial
-	Volumes         [][]int  // the indexes of each one's drives, whose sizes add up
+	Drives          []string // the state of each; the first has DiskSerial
+	DriveGiB        int      // of each; DiskGiB if 0
+	Volumes         []Volume
+}
+
+// Volume is a volume of the controller.
+type Volume struct {
+	RAIDType  string
+	GiB       int
+	Drives    []int // indexes
+	Backlinks bool  // the drives link to the volume, and not the reverse
 }
 
 type object = map[string]any
@@ -52,7 +62,8 @@ func (b *BMC) resources() map[string]object {
 			"ProcessorSummary":   object{"Count": 1, "LogicalProcessorCount": b.hardware.CPUs, "Model": "qemu64"},
 			"MemorySummary":      object{"TotalSystemMemoryGiB": float64(b.hardware.MemoryMiB) / 1024},
 			"EthernetInterfaces": link(system + "/EthernetInterfaces"), "Storage": link(system + "/Storage"),
-			"Links": object{"ManagedBy": []object{link(manager)}}, "Actions": actions(system, resetAction)},
+			"Links":   object{cmp.Or(b.managerLink, "ManagedBy"): []object{link(manager)}},
+			"Actions": actions(system, resetAction)},
 		system + "/EthernetInterfaces":   collection(link(system + "/EthernetInterfaces/1")),
 		system + "/EthernetInterfaces/1": {"MACAddress": b.mac},
 		system + "/Storage":              collection(),
@@ -71,19 +82,24 @@ func (b *BMC) addStorage(all map[string]object) {
 	var drives, volumes []object
 	for i, state := range b.hardware.Drives {
 		path := fmt.Sprint(controller, "/Drives/", i)
-		all[path] = object{"Id": fmt.Sprint("Bay", i), "CapacityBytes": DiskGiB << 30, "Status": object{"State": state}}
+		all[path] = object{"Id": fmt.Sprint("Bay", i), "CapacityBytes": cmp.Or(b.hardware.DriveGiB, DiskGiB) << 30,
+			"Status": object{"State": state}}
 		if i == 0 {
 			all[path]["SerialNumber"] = DiskSerial
 		}
 		drives = append(drives, link(path))
 	}
-	for i, indexes := range b.hardware.Volumes {
-		var members []object
-		for _, index := range indexes {
-			members = append(members, drives[index])
-		}
+	for i, v := range b.hardware.Volumes {
 		path := fmt.Sprint(controller, "/Volumes/", i)
-		all[path] = object{"CapacityBytes": max(1, len(members)) * DiskGiB << 30, "Links": object{"Drives": members}}
+		var members []object
+		for _, index := range v.Drives {
+			if v.Backlinks {
+				all[fmt.Sprint(controller, "/Drives/", index)]["Links"] = object{"Volumes": []object{link(path)}}
+			} else {
+				members = append(members, drives[index])
+			}
+		}
+		all[path] = object{"CapacityBytes": v.GiB << 30, "RAIDType": v.RAIDType, "Links": object{"Drives": members}}
 		volumes = append(volumes, link(path))
 	}
 	all[system+"/Storage"] = collection(link(controller))
@@ -134,6 +150,7 @@ func (b *BMC) addBoot(all map[string]object) {
 	if b.cdTarget == dellCD {
 		all[manager]["Actions"] = object{"Oem": actions(manager, importAction)}
 		all[task] = object{"TaskState": "Completed", "TaskStatus": "OK"}
+		maps.Copy(all[task], b.taskFailure)
 		if b.pending != nil {
 			all[task]["TaskState"] = "Running"
 		}

@@ -127,7 +127,7 @@ func (g *guest) mergeAddedDisks(ctx context.Context) error {
 			return err
 		}
 		if len(g.addedDisks(snapshot.Config.Hardware.Device)) > 0 {
-			return await(ctx, "remove the snapshots", func(ctx context.Context) (*object.Task, error) {
+			return g.await(ctx, "remove the snapshots", func(ctx context.Context) (*object.Task, error) {
 				return g.vm.RemoveAllSnapshot(ctx, new(true))
 			})
 		}

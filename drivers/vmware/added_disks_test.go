@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/vmware/govmomi/find"
+	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -18,6 +19,10 @@ const addedFile = "[LocalDS_0] added.vmdk"
 // addDisk adds addedFile to a guest as an administrator does, at the first free unit.
 func (l *lab) addDisk(id string) {
 	vm, _ := l.vm(id)
+	l.addDiskTo(vm)
+}
+
+func (l *lab) addDiskTo(vm *object.VirtualMachine) {
 	devices, err := vm.Device(l.ctx)
 	require.NoError(l.t, err)
 	controller, err := devices.FindDiskController("scsi")

@@ -39,6 +39,7 @@ type Driver struct {
 	lifetime    context.Context // of uploads; ends with Close
 	endLifetime context.CancelFunc
 	unusedSince map[string]time.Time // by the UUID of a template; only watch uses it
+	lastSweep   string               // the outcome of sweepImages, so that an error is logged once
 
 	configuring sync.Mutex // serializes Configure and Close
 	// The first Configure sets these.

@@ -362,6 +362,27 @@ func TestOthersWorkOnTheVM(t *testing.T) {
 	}))
 }
 
+func TestBusyVMIsCheckedAgain(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	d, spec := l.start("c0"), l.spec()
+	l.create(d, spec)
+	l.FailOnce("Destroy_Task", "TaskInProgress")
+	err := d.Destroy(l.ctx, &driver.DestroyRequest{InstanceRef: next(spec), DestroyDisks: true})
+	require.True(t, driver.Retryable(err), "the repetition looks for added disks")
+
+	require.NoError(t, d.Start(l.ctx, new(next(spec))))
+	to := l.cluster(l.start("c1"))
+	err = d.change(l.ctx, next(spec), func(g *guest) error {
+		l.FailOnce("PowerOffVM_Task", "TaskInProgress")
+		l.Await(g.vm.Relocate(l.ctx, types.VirtualMachineRelocateSpec{Pool: &to.pool, Host: &to.machines[0]}, ""))
+		return g.cluster.removeAll(l.ctx, g)
+	})
+	require.ErrorContains(t, err, "has left the cluster")
+	_, vm := l.vm(spec.InstanceID)
+	require.Equal(t, types.VirtualMachinePowerStatePoweredOn, vm.Runtime.PowerState)
+}
+
 func TestUnusableDatastores(t *testing.T) {
 	t.Parallel()
 	machine := reference{Value: "host-1"}

@@ -149,10 +149,35 @@ func (c *cluster) find(ctx context.Context, id string) (*guest, error) {
 	return nil, err
 }
 
+// whenIdle repeats f while the VM is busy, as with DRS or a backup. It gives up if that other task has
+// moved the guest to another cluster, whose host owns it from then on.
+func (g *guest) whenIdle(ctx context.Context, f func() error) error {
+	first := true
+	return retryOn(ctx, &types.TaskInProgress{}, func() error {
+		if first {
+			first = false
+			return f()
+		}
+		var vm mo.VirtualMachine
+		if err := g.cluster.get(ctx, g.vm.Reference(), &vm, "summary.runtime"); err != nil {
+			return err
+		}
+		if !g.cluster.has(vm) {
+			return driver.Errorf(driver.KindUnavailable, "the guest has left the cluster during the call")
+		}
+		return f()
+	})
+}
+
+// await runs a task when the VM is idle, and waits for its end.
+func (g *guest) await(ctx context.Context, what string, start func(context.Context) (*object.Task, error)) error {
+	return g.whenIdle(ctx, func() error { return await(ctx, what, start) })
+}
+
 // reconfigure changes the VM and writes its record, in one task.
 func (g *guest) reconfigure(ctx context.Context, change types.VirtualMachineConfigSpec) error {
 	change.ExtraConfig = g.option()
-	return await(ctx, "change the VM", func(ctx context.Context) (*object.Task, error) {
+	return g.await(ctx, "change the VM", func(ctx context.Context) (*object.Task, error) {
 		return g.vm.Reconfigure(ctx, change)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"time"
 
@@ -24,6 +25,8 @@ import (
 const (
 	// imageKey is the advanced setting of such a VM that has its imageRecord, as JSON.
 	imageKey = "kilonova.image"
+	// imagePrefix begins the names of the VM and its files.
+	imagePrefix = "kilonova-image-"
 	// uploadTimeout ends an upload that hangs.
 	uploadTimeout = 6 * time.Hour
 )
@@ -32,6 +35,13 @@ type imageRecord struct {
 	Content   string `json:"content"` // see contentOf
 	Datastore string `json:"datastore"`
 	UUID      string `json:"uuid"` // as in record
+	// Whole tells a template that an administrator has converted to a VM from an interrupted upload.
+	Whole bool `json:"whole,omitempty"`
+}
+
+func (r imageRecord) option() []types.BaseOptionValue {
+	text, _ := json.Marshal(r) // cannot fail for these types
+	return []types.BaseOptionValue{&types.OptionValue{Key: imageKey, Value: string(text)}}
 }
 
 // contentOf identifies the disk that an image gives, or is "" without a hash. The same bytes are another
@@ -108,13 +118,13 @@ func (c *cluster) findTemplate(ctx context.Context, want imageRecord) (*object.V
 }
 
 func (d *Driver) uploadImage(ctx context.Context, c *cluster, r imageRecord,
-	path string) (*object.VirtualMachine, error) {
+	file string) (*object.VirtualMachine, error) {
 	dir, err := os.MkdirTemp(d.scratch, "")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	disks, err := prepareDisks(ctx, dir, path, "")
+	disks, err := prepareDisks(ctx, dir, file, "")
 	if err != nil {
 		return nil, err
 	}
@@ -122,19 +132,41 @@ func (d *Driver) uploadImage(ctx context.Context, c *cluster, r imageRecord,
 	if err != nil {
 		return nil, err
 	}
-	text, _ := json.Marshal(r) // has only strings
-	plan.config.Name = fmt.Sprintf("kilonova-image-%.16s-%.8s", r.Content, r.UUID)
+	plan.config.Name = fmt.Sprintf("%s%.16s-%.8s", imagePrefix, r.Content, r.UUID)
 	plan.config.InstanceUuid = r.UUID
-	plan.config.ExtraConfig = []types.BaseOptionValue{&types.OptionValue{Key: imageKey, Value: string(text)}}
+	plan.config.ExtraConfig = r.option()
 	imported, err := c.importVM(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
 	vm := object.NewVirtualMachine(c.client, imported)
-	return vm, vm.MarkAsTemplate(ctx)
+	return vm, makeTemplate(ctx, vm, r)
 }
 
-// expiredImages returns the cluster's incomplete images, and those without a guest for image_lifetime.
+// makeTemplate completes an upload. It deletes the VM after an error, because sweepImages keeps a whole one.
+func makeTemplate(ctx context.Context, vm *object.VirtualMachine, r imageRecord) error {
+	ctx, cancel := detached(ctx)
+	defer cancel()
+	r.Whole = true
+	err := retryOn(ctx, &types.TaskInProgress{}, func() error {
+		return await(ctx, "change the VM of an image", func(ctx context.Context) (*object.Task, error) {
+			return vm.Reconfigure(ctx, types.VirtualMachineConfigSpec{ExtraConfig: r.option()})
+		})
+	})
+	if err == nil {
+		err = vm.MarkAsTemplate(ctx)
+	}
+	if err == nil {
+		return nil
+	}
+	left := deleteImage(ctx, vm)
+	if left != nil {
+		return fmt.Errorf("%w; %v", err, left)
+	}
+	return err
+}
+
+// expiredImages returns the cluster's images that are no templates, or had no guest for image_lifetime.
 func (d *Driver) expiredImages(c *cluster, vms []mo.VirtualMachine) (expired []mo.VirtualMachine) {
 	used := map[string]bool{}
 	for _, vm := range vms {
@@ -175,12 +207,15 @@ func (d *Driver) sweepImages(ctx context.Context, c *cluster, vms []mo.VirtualMa
 	switch {
 	case err != nil:
 		check.Text = c.vcenter.translate(ctx, err).Error()
-		d.logger.Warn("cannot remove an unused image", "error", check.Text)
+		if check.Text != d.lastSweep {
+			d.logger.Warn("cannot remove an unused image", "error", check.Text)
+		}
 	case c.vcenter.uncached.Load():
 		check.Text = "each build uploads its image, because the driver's user may not make templates or copy disks"
 	default:
 		check.Passed, check.Text = true, "images are uploaded once for each datastore"
 	}
+	d.lastSweep = check.Text
 	return check
 }
 
@@ -197,21 +232,42 @@ func (d *Driver) removeImage(ctx context.Context, c *cluster, vm mo.VirtualMachi
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(d.expiredImages(c, vms), func(now mo.VirtualMachine) bool { return now.Self == vm.Self }) {
+	expired := d.expiredImages(c, vms)
+	i := slices.IndexFunc(expired, func(now mo.VirtualMachine) bool { return now.Self == vm.Self })
+	if i < 0 {
 		return nil
+	}
+	r, _ = imageOf(expired[i])
+	if r.Whole && !expired[i].Config.Template {
+		return conflict("%s is no template, and may be in use (want it deleted or moved out of the folder)", vm.Name)
 	}
 	return deleteImage(ctx, object.NewVirtualMachine(c.client, vm.Self))
 }
 
-// deleteImage refuses a VM to which an administrator has added a disk, which would be deleted with it.
-func deleteImage(ctx context.Context, vm *object.VirtualMachine) error {
+// imageDisk returns the uploaded disk, or nil if the VM has none. It refuses a VM with an administrator's
+// disk, which must be neither copied for a guest nor deleted.
+func imageDisk(ctx context.Context, vm *object.VirtualMachine) (uploaded *types.VirtualDisk, err error) {
 	devices, err := vm.Device(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	disks := devices.SelectByType((*types.VirtualDisk)(nil))
-	if len(disks) > 1 {
-		return conflict("the VM of the image %s has a disk that was added in vCenter", diskFile(disks[0]))
+	for _, disk := range devices.SelectByType((*types.VirtualDisk)(nil)) {
+		file := diskFile(disk)
+		if uploaded != nil || !uploadedFile.MatchString(file) {
+			return nil, conflict("the template of an image has the disk %s, which was added in vCenter (want the "+
+				"template moved out of the folder)", file)
+		}
+		uploaded = disk.(*types.VirtualDisk)
+	}
+	return uploaded, nil
+}
+
+// uploadedFile matches the file of an image's disk. vSphere gives later disks of the VM a suffix.
+var uploadedFile = regexp.MustCompile(`/` + imagePrefix + `[^/]+-[0-9a-f]{8}\.vmdk$`)
+
+func deleteImage(ctx context.Context, vm *object.VirtualMachine) error {
+	if _, err := imageDisk(ctx, vm); err != nil {
+		return err
 	}
 	return await(ctx, "delete the VM of an image", vm.Destroy)
 }

@@ -32,6 +32,12 @@ func (l *lab) destroy(d *Driver, spec *driver.InstanceSpec) {
 	require.NoError(l.t, d.Destroy(l.ctx, &driver.DestroyRequest{InstanceRef: next(spec), DestroyDisks: true}))
 }
 
+func (l *lab) cluster(d *Driver) *cluster {
+	c, err := d.vcenter.Load().cluster(l.ctx)
+	require.NoError(l.t, err)
+	return c
+}
+
 func (l *lab) root(spec *driver.InstanceSpec) *types.VirtualDisk {
 	vm, _ := l.vm(spec.InstanceID)
 	root, err := rootDisk(l.ctx, vm)
@@ -94,6 +100,8 @@ func TestInterruptedCopyIsRemoved(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	d, spec := l.start("c0"), l.spec()
+	_, err := d.template(l.ctx, l.cluster(d), source{spec.Image.Path, contentOf(spec.Image)})
+	require.NoError(t, err)
 	fail := func() {
 		l.FailOnce("ReconfigVM_Task", "SystemError")
 		_, err := d.Create(l.ctx, spec)
@@ -163,4 +171,36 @@ func TestUserWithoutRightsForTemplates(t *testing.T) {
 			l.eventually("a warning", func() bool { return !l.fingerprint(d).Checks[0].Passed })
 		})
 	}
+}
+
+func TestMissingRightOutlastsAFailedBuild(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	d, spec := l.start("c0"), l.spec()
+	l.FailOnce("CopyVirtualDisk_Task", "NoPermission")
+	l.FailOnce("Destroy_Task", "SystemError")
+	_, err := d.Create(l.ctx, spec)
+	require.True(t, driver.Retryable(err), err)
+	require.NotContains(t, diskFile(l.root(l.create(d, spec))), copySuffix)
+}
+
+func TestChangedTemplateIsNeitherDeletedNorCopied(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	d := l.start("c0")
+	_, guest := l.vm(l.create(d, l.spec()).InstanceID)
+	vm := object.NewVirtualMachine(l.Admin.Client, l.Templates()[0].Self)
+	pool := object.NewResourcePool(l.Admin.Client, *guest.ResourcePool)
+	require.NoError(t, vm.MarkAsVirtualMachine(l.ctx, *pool, nil))
+	l.eventually("a warning", func() bool { return !l.fingerprint(d).Checks[0].Passed })
+	require.Len(t, l.VMs(), 2)
+
+	uploaded, err := imageDisk(l.ctx, vm)
+	require.NoError(t, err)
+	require.NoError(t, vm.RemoveDevice(l.ctx, false, uploaded))
+	l.addDiskTo(vm)
+	require.NoError(t, vm.MarkAsTemplate(l.ctx))
+	_, err = d.Create(l.ctx, l.spec())
+	require.ErrorContains(t, err, "added in vCenter")
+	require.ErrorContains(t, deleteImage(l.ctx, vm), "added in vCenter")
 }

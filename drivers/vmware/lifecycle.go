@@ -52,7 +52,8 @@ func (d *Driver) build(ctx context.Context, spec *driver.InstanceSpec, root sour
 		if root.content != "" && fault.Is(err, &types.NoPermission{}) { // templates need more rights than guests
 			d.logger.Warn("building without a template", "error", c.vcenter.translate(ctx, err))
 			g, err = d.newGuest(ctx, c, spec, source{path: root.path})
-			c.vcenter.uncached.Store(err == nil)
+			// Also after a timeout, because the repetition would again have no time for two uploads.
+			c.vcenter.uncached.Store(!fault.Is(err, &types.NoPermission{}))
 		}
 		if err != nil {
 			return err
@@ -244,6 +245,7 @@ func (c *cluster) removeAll(ctx context.Context, g *guest) (err error) {
 		if err := g.removeLooseCopy(ctx); err != nil {
 			return err
 		}
+		// A busy VM fails the call, because the other task may be adding a disk.
 		if err := await(ctx, "delete the VM", g.vm.Destroy); err != nil {
 			return err
 		}

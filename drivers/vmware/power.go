@@ -45,7 +45,7 @@ func (d *Driver) Suspend(ctx context.Context, ref *driver.InstanceRef) error {
 		case driver.PowerSuspended:
 			return nil
 		}
-		return await(ctx, "suspend the VM", g.vm.Suspend)
+		return g.await(ctx, "suspend the VM", g.vm.Suspend)
 	})
 }
 
@@ -63,7 +63,7 @@ func (g *guest) start(ctx context.Context) error {
 	if g.power() == driver.PowerRunning {
 		return nil
 	}
-	err := await(ctx, "power the VM on", g.vm.PowerOn)
+	err := g.await(ctx, "power the VM on", g.vm.PowerOn)
 	if refusedIn(err, types.VirtualMachinePowerStatePoweredOn) { // by vSphere HA, or the task of an earlier attempt
 		return nil
 	}
@@ -73,7 +73,7 @@ func (g *guest) start(ctx context.Context) error {
 // stop gives a running guest the time to shut down, and then cuts its power.
 func (g *guest) stop(ctx context.Context, timeout time.Duration) error {
 	if timeout > 0 && g.power() == driver.PowerRunning {
-		err := retryOn(ctx, &types.TaskInProgress{}, func() error { return g.vm.ShutdownGuest(ctx) })
+		err := g.whenIdle(ctx, func() error { return g.vm.ShutdownGuest(ctx) })
 		switch {
 		case err == nil:
 			waiting, cancel := context.WithTimeout(ctx, timeout)
@@ -93,7 +93,7 @@ func (g *guest) stop(ctx context.Context, timeout time.Duration) error {
 func (g *guest) cut(ctx context.Context) error {
 	state, err := g.vm.PowerState(ctx)
 	if err == nil && state != types.VirtualMachinePowerStatePoweredOff {
-		err = await(ctx, "power the VM off", g.vm.PowerOff)
+		err = g.await(ctx, "power the VM off", g.vm.PowerOff)
 	}
 	if err != nil && !isOff(err) {
 		return err

@@ -38,9 +38,12 @@ func rootDisk(ctx context.Context, vm *object.VirtualMachine) (*types.VirtualDis
 
 // copyRoot gives a new guest a full copy of a template's disk.
 func (g *guest) copyRoot(ctx context.Context, template *object.VirtualMachine) error {
-	original, err := rootDisk(ctx, template)
+	original, err := imageDisk(ctx, template)
 	if err != nil {
 		return err
+	}
+	if original == nil {
+		return errors.Join(errors.New("the template of the image has no disk"), deleteImage(ctx, template))
 	}
 	c := g.cluster
 	datacenter := object.NewDatacenter(c.client, c.datacenter)

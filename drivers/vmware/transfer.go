@@ -234,8 +234,12 @@ func (g *guest) export(ctx context.Context, path string, quiesce bool) (err erro
 	cleanup, cancel := detached(ctx)
 	defer cancel()
 	defer func() { err = cmp.Or(err, g.removeSnapshots(cleanup)) }()
-	result, err := awaitResult(ctx, "take a snapshot", func(ctx context.Context) (*object.Task, error) {
-		return g.vm.CreateSnapshot(ctx, snapshotName, "", false, quiesce)
+	var result *types.TaskInfo
+	err = g.whenIdle(ctx, func() (err error) {
+		result, err = awaitResult(ctx, "take a snapshot", func(ctx context.Context) (*object.Task, error) {
+			return g.vm.CreateSnapshot(ctx, snapshotName, "", false, quiesce)
+		})
+		return err
 	})
 	if err != nil {
 		return err
@@ -284,7 +288,7 @@ func (g *guest) removeSnapshots(ctx context.Context) error {
 		if s.Name != snapshotName {
 			continue
 		}
-		if err := await(ctx, "remove a snapshot", func(ctx context.Context) (*object.Task, error) {
+		if err := g.await(ctx, "remove a snapshot", func(ctx context.Context) (*object.Task, error) {
 			return g.vm.RemoveSnapshot(ctx, s.Snapshot.Value, false, new(true))
 		}); err != nil {
 			return err

@@ -127,16 +127,13 @@ func await(ctx context.Context, what string, start func(context.Context) (*objec
 	return err
 }
 
-// awaitResult is await for a task with a result. It waits for a VM that is busy, as with DRS or a backup.
+// awaitResult is await for a task with a result.
 func awaitResult(ctx context.Context, what string,
 	start func(context.Context) (*object.Task, error)) (result *types.TaskInfo, err error) {
-	err = retryOn(ctx, &types.TaskInProgress{}, func() error {
-		task, err := start(ctx)
-		if err == nil {
-			result, err = task.WaitForResult(ctx)
-		}
-		return err
-	})
+	task, err := start(ctx)
+	if err == nil {
+		result, err = task.WaitForResult(ctx)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot %s: %w", what, err)
 	}

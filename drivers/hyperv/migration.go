@@ -243,9 +243,9 @@ func (g *guest) beginMigration(ctx context.Context, k *handshake) (wmi.Values, e
 		if b == nil || b.medium == nil {
 			return nil, unavailable("the virtual machine of instance %s lacks its %s disk", g.id, d.Role)
 		}
-		// Hyper-V may replace the settings of the disk by these, so they have all that the driver sets.
-		disks = append(disks, b.medium.changed(wmi.Values{"HostResource": []string{filepath.Join(k.Folder, d.File)},
-			"Parent": b.medium.Parent, "PoolID": "", "IOPSLimit": g.record.Hardware.IOPS}))
+		moved := b.medium.Settings() // all of them, because Hyper-V may replace those of the disk by these
+		moved.Values["HostResource"] = []string{filepath.Join(k.Folder, d.File)}
+		disks = append(disks, moved)
 	}
 	args := g.moveTo(k, migrateWithStorage)
 	if len(disks) > 0 {

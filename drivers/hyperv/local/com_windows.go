@@ -173,7 +173,8 @@ func (u *unknown) read() (wmi.Object, error) {
 		return wmi.Object{}, err
 	}
 	defer object.release()
-	out := wmi.Object{Class: object.text("__CLASS"), Path: wmi.Path(object.text("__PATH")), Values: wmi.Values{}}
+	out := wmi.Object{Class: object.text("__CLASS"), Path: wmi.Path(object.text("__PATH")), Values: wmi.Values{},
+		Bits: map[string]int{}}
 	if err := check(object.call(objectBeginEnumeration, flagNoSystemProperties)); err != nil {
 		return wmi.Object{}, err
 	}
@@ -191,6 +192,9 @@ func (u *unknown) read() (wmi.Object, error) {
 		}
 		name := ole.BstrToString(bstr)
 		ole.SysFreeString((*int16)(unsafe.Pointer(bstr)))
+		if bits, ok := unsignedBits[t&^cimArray]; ok {
+			out.Bits[name] = bits
+		}
 		value, err := take(&v)
 		if err == nil {
 			out.Values[name], err = fromCOM(t, value)

@@ -58,6 +58,7 @@ func TestQueryAndGet(t *testing.T) {
 	require.Contains(t, got.Caption, "Windows")
 	require.Greater(t, got.TotalVisibleMemorySize, uint64(1024))
 	require.Equal(t, uint16(18), got.OSType)
+	require.Equal(t, 16, found[0].Bits["OSType"])
 	require.True(t, got.Primary)
 	require.False(t, got.LastBootUpTime.IsZero())
 

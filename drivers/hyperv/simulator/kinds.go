@@ -40,9 +40,11 @@ var (
 	diskDrive      = &kind{deviceClass, 17, "Synthetic Disk Drive", 260, controllers, nil}
 	physicalDrive  = &kind{deviceClass, 17, "Physical Disk Drive", 260, controllers, nil}
 	dvdDrive       = &kind{deviceClass, 16, "Synthetic DVD Drive", 260, controllers, nil}
-	hardDisk       = &kind{storageClass, 31, "Virtual Hard Disk", 260, []*kind{diskDrive}, props{"IOPSLimit": 0}}
-	dvd            = &kind{storageClass, 31, "Virtual CD/DVD Disk", 260, []*kind{dvdDrive}, nil}
-	adapter        = &kind{"Msvm_SyntheticEthernetPortSettingData", 10, "Synthetic Ethernet Port", 64, nil, props{
+	hardDisk       = &kind{storageClass, 31, "Virtual Hard Disk", 260, []*kind{diskDrive}, props{
+		"IOPSLimit": 0, "IOPSReservation": 0, "PoolID": "", "Weight": 100, "PersistentReservationsSupported": false,
+	}}
+	dvd     = &kind{storageClass, 31, "Virtual CD/DVD Disk", 260, []*kind{dvdDrive}, nil}
+	adapter = &kind{"Msvm_SyntheticEthernetPortSettingData", 10, "Synthetic Ethernet Port", 64, nil, props{
 		"Address": "000000000000", "StaticMacAddress": false,
 	}}
 	connection = &kind{"Msvm_EthernetPortAllocationSettingData", 33, "Ethernet Connection", 64, []*kind{adapter}, props{

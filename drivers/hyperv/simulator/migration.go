@@ -181,8 +181,10 @@ func (h *Host) newTransfer(c *call, v *vm) (*transfer, error) {
 		if disk == nil || t.Type != migrateStorage || given.first("HostResource") == "" {
 			return nil, violation{invalid("%q is not a hard disk that this migration can move", given.id())}
 		}
-		if !given.has("ResourceType", "ResourceSubType", "Parent", "PoolID", "IOPSLimit") {
-			return nil, unproven("moving a disk without its other settings")
+		for _, p := range disk.class.properties {
+			if disk.has(p.name) && !given.has(p.name) {
+				return nil, unproven("moving a disk without its " + p.name)
+			}
 		}
 		t.Moves[disk.id()] = given.first("HostResource")
 	}

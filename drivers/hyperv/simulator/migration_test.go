@@ -1,7 +1,6 @@
 package simulator
 
 import (
-	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -24,10 +23,9 @@ func (m *machine) beginMigration(to *lab, migrationType uint16) (props, wmi.Path
 	}
 	if migrationType == migrateStorage {
 		how["DestinationPlannedVirtualSystemId"] = m.id
-		disks := m.change(hardDisk, "HostResource", filepath.Join(to.dir, "root.vhdx"))
-		maps.Copy(disks[0].Values,
-			wmi.Values{"Parent": m.part(hardDisk)["Parent"], "PoolID": "", "IOPSLimit": uint64(0)})
-		args["NewResourceSettingData"] = disks
+		disk := m.one(storageClass + " WHERE InstanceID = " + wmi.Quote(m.part(hardDisk).text("InstanceID"))).Settings()
+		disk.Values["HostResource"] = []string{filepath.Join(to.dir, "root.vhdx")}
+		args["NewResourceSettingData"] = []wmi.Settings{disk}
 	}
 	return m.begin(m.one(migrations).Path, "MigrateVirtualSystemToHost", args)
 }

@@ -122,7 +122,7 @@ func (o *object) clone() *object {
 
 // export returns the object as a call does: with the selected properties, or with all for nil.
 func (o *object) export(selected []string) wmi.Object {
-	out := wmi.Object{Class: o.class.name, Path: o.path, Values: wmi.Values{}}
+	out := wmi.Object{Class: o.class.name, Path: o.path, Values: wmi.Values{}, Bits: o.class.bits}
 	for _, p := range o.class.properties {
 		if selected == nil || slices.Contains(selected, p.name) {
 			if out.Values[p.name] = o.props[p.name]; o.list(p.name) != nil {

@@ -27,6 +27,7 @@ type class struct {
 	super      *class
 	properties map[string]property // by lower-case name, with the inherited ones
 	methods    map[string]method
+	bits       map[string]int // see wmi.Object
 }
 
 type property struct {
@@ -48,7 +49,9 @@ func parseSchema(text string) map[string]*class {
 		if c == nil {
 			c = &class{namespace: wmi.Namespace(f[0]), name: f[1], super: all[strings.ToLower(f[2])]}
 			c.properties, c.methods = map[string]property{}, map[string]method{}
+			c.bits = map[string]int{}
 			if c.super != nil {
+				maps.Copy(c.bits, c.super.bits)
 				c.properties, c.methods = maps.Clone(c.super.properties), maps.Clone(c.super.methods)
 			}
 			all[strings.ToLower(c.name)] = c
@@ -59,6 +62,10 @@ func parseSchema(text string) map[string]*class {
 			c.methods[member] = method{c.name, access == "static", parameters(in), parameters(strings.Trim(out, ")"))}
 		case "r", "w", "key":
 			c.properties[strings.ToLower(member)] = property{member, cimType, access == "key", access != "r"}
+			var bits int
+			if _, err := fmt.Sscanf(cimType, "uint%d", &bits); err == nil {
+				c.bits[member] = bits
+			}
 		}
 	}
 	return all

@@ -41,7 +41,7 @@ func TestQuery(t *testing.T) {
 
 	host := l.query(wmi.Virtualization, "SELECT elementName, ProcessID FROM "+systemClass)
 	values := wmi.Values{"ElementName": "HV", "ProcessID": nil}
-	require.Equal(t, []wmi.Object{{Class: systemClass, Values: values}}, host)
+	require.Equal(t, []wmi.Object{{Class: systemClass, Values: values, Bits: host[0].Bits}}, host)
 	require.EqualValues(t,
 		`\\HV\root\virtualization\v2:Msvm_ComputerSystem.CreationClassName="Msvm_ComputerSystem",Name="HV"`,
 		l.one(systemClass).Path)

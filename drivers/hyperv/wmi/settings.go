@@ -15,6 +15,38 @@ type Settings struct {
 	Values Values
 }
 
+var unsignedTypes = map[int]reflect.Type{
+	8: reflect.TypeFor[uint8](), 16: reflect.TypeFor[uint16](), 32: reflect.TypeFor[uint32](),
+}
+
+// Settings returns the whole object in the form that a method takes, without nulls and empty lists. It
+// is for classes that have only text, booleans and unsigned numbers.
+func (o Object) Settings() Settings {
+	s := Settings{Class: o.Class, Values: Values{}}
+	for name, value := range o.Values {
+		list, isList := value.([]any)
+		switch {
+		case len(list) > 0:
+			typed := reflect.Zero(reflect.SliceOf(narrow(list[0], o.Bits[name]).Type()))
+			for _, item := range list {
+				typed = reflect.Append(typed, narrow(item, o.Bits[name]))
+			}
+			s.Values[name] = typed.Interface()
+		case value != nil && !isList:
+			s.Values[name] = narrow(value, o.Bits[name]).Interface()
+		}
+	}
+	return s
+}
+
+// narrow gives an unsigned number the Go type of its width, and leaves other values as they are.
+func narrow(value any, bits int) reflect.Value {
+	if to, ok := unsignedTypes[bits]; ok {
+		return reflect.ValueOf(value).Convert(to)
+	}
+	return reflect.ValueOf(value)
+}
+
 var cimTypes = map[reflect.Kind]string{
 	reflect.Bool: "boolean", reflect.String: "string", reflect.Int32: "sint32",
 	reflect.Uint8: "uint8", reflect.Uint16: "uint16", reflect.Uint32: "uint32", reflect.Uint64: "uint64",

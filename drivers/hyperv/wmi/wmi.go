@@ -61,6 +61,8 @@ type Object struct {
 	Class  string
 	Path   Path
 	Values Values
+	// Bits has the width of each property that is an unsigned number, or a list of them.
+	Bits map[string]int
 }
 
 // Service is WMI. It is safe for concurrent use. When ctx ends a call returns ctx's error, and may

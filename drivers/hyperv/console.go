@@ -11,8 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/socketdir"
 )
 
 // pipeOf returns the named pipe on which Hyper-V serves a running guest's COM1 to one client.
@@ -38,10 +40,10 @@ type console struct {
 	work   sync.WaitGroup
 	eager  chan struct{} // see expect
 
-	mu        sync.Mutex // guards the rest
-	listening bool
-	pipe      net.Conn // nil while the guest is off
-	viewer    net.Conn
+	mu     sync.Mutex // guards the rest
+	socket string     // "" until listen
+	pipe   net.Conn   // nil while the guest is off
+	viewer net.Conn
 }
 
 // console returns the console of a guest, and starts it if necessary.
@@ -152,24 +154,51 @@ func (c *console) Write(input []byte) (int, error) {
 	return pipe.Write(input)
 }
 
+// socketPath returns a path for the console's socket. Windows has no link to a state_dir that is too long
+// for one, so the socket then gets a private temporary folder, which remove deletes.
+func (c *console) socketPath() (path string, remove func(), err error) {
+	const maxPath = 107
+	path = filepath.Join(c.h.socketsDir(), digest(c.id))
+	if len(path) <= maxPath {
+		_ = os.Remove(path) // of a driver that was killed
+		return path, func() {}, nil
+	}
+	dir, err := socketdir.Temp(len("/com1"))
+	if err != nil {
+		return "", nil, err
+	}
+	remove = func() { _ = os.RemoveAll(dir) }
+	if err := secretfile.MakeDir(dir); err != nil { // Windows ignores the mode of a new folder
+		remove()
+		return "", nil, err
+	}
+	return filepath.Join(dir, "com1"), remove, nil
+}
+
 // listen returns the console's socket. A new viewer replaces the old one: the agent shares its connection.
 func (c *console) listen() (string, error) {
-	path := filepath.Join(c.h.socketsDir(), digest(c.id))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.listening || c.ctx.Err() != nil {
-		return path, nil
+	if c.ctx.Err() != nil {
+		return "", unavailable("the console of instance %s was closed", c.id)
 	}
-	_ = os.Remove(path) // of a driver that was killed
+	if c.socket != "" {
+		return c.socket, nil
+	}
+	path, remove, err := c.socketPath()
+	if err != nil {
+		return "", unavailable("make a folder for the socket of a console: %v", err)
+	}
 	listener, err := net.Listen("unix", path)
 	if err != nil {
-		return "", unavailable("%v; a socket needs Windows Server 2019 or later, and a state_dir of at most 80 "+
-			"characters", err)
+		remove()
+		return "", unavailable("%v; a socket needs Windows Server 2019 or later", err)
 	}
-	c.listening = true
+	c.socket = path
 	c.work.Go(func() {
 		<-c.ctx.Done()
 		_ = listener.Close()
+		remove()
 	})
 	c.work.Go(func() {
 		for {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -230,4 +231,19 @@ func TestLeaseStopsAGuestWithDamagedFiles(t *testing.T) {
 	require.NoError(t, os.WriteFile(g.file(recordFile), nil, 0o600))
 	ref := driver.InstanceRef{InstanceID: g.id}
 	require.NoError(t, l.start().d.Stop(l.ctx(), &driver.StopRequest{InstanceRef: ref}))
+}
+
+func TestConsoleWithALongStateDir(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{})
+	l.config["state_dir"] = filepath.Join(l.dataDir, strings.Repeat("long", 30))
+	spec := l.start().create(l.spec())
+	e, err := l.d.ConsoleEndpoint(l.ctx(),
+		&driver.ConsoleEndpointRequest{InstanceID: spec.InstanceID, Kind: driver.ConsoleSerial})
+	require.NoError(t, err)
+	viewer, err := net.Dial("unix", e.Socket)
+	require.NoError(t, err)
+	require.NoError(t, viewer.Close())
+	l.destroy(spec)
+	require.NoDirExists(t, filepath.Dir(e.Socket))
 }

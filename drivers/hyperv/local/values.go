@@ -3,6 +3,7 @@ package local
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -159,13 +160,16 @@ func associators(path wmi.Path, association, class string) string {
 // withoutArguments removes the text arguments of a method from a provider's description of a
 // failure, because some are secrets.
 func withoutArguments(text string, args wmi.Values) string {
+	var pairs [][]string
 	for name, value := range args {
 		arg, _ := toCOM(value)
 		for _, item := range arg.items {
 			if s, ok := item.(string); ok && s != "" {
-				text = strings.ReplaceAll(text, s, "<"+name+">")
+				pairs = append(pairs, []string{s, "<" + name + ">"})
 			}
 		}
 	}
-	return text
+	// The longest comes first, because a secret can contain another argument, such as the user's name.
+	slices.SortFunc(pairs, func(a, b []string) int { return len(b[0]) - len(a[0]) })
+	return strings.NewReplacer(slices.Concat(pairs...)...).Replace(text)
 }

@@ -112,7 +112,8 @@ func TestPaths(t *testing.T) {
 
 func TestDescriptionHasNoArguments(t *testing.T) {
 	t.Parallel()
-	args := wmi.Values{"ChapSecret": "hunter2", "Empty": "", "Port": uint16(1), "Null": nil}
+	args := wmi.Values{"ChapSecret": "hunter2", "ChapUsername": "hunt", "NodeAddress": "unt",
+		"Empty": "", "Port": uint16(1), "Null": nil}
 	if got, want := withoutArguments("hunter2 is too short", args), "<ChapSecret> is too short"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

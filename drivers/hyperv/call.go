@@ -142,19 +142,24 @@ func (h *host) run(ctx context.Context, path wmi.Path, method string, args wmi.V
 
 // ask runs a method of one of Hyper-V's services, and returns its out parameters.
 func (h *host) ask(ctx context.Context, service, method string, args wmi.Values) (out wmi.Values, _ error) {
-	path, err := h.service(ctx, service)
-	if err != nil {
-		return nil, err
-	}
 	again := isBusy
 	if service == systemService {
 		again = isTransient
 	}
-	err = retry(ctx, again, func() error {
-		out, err = h.run(ctx, path, method, args)
+	err := retry(ctx, again, func() (err error) {
+		out, err = h.askOnce(ctx, service, method, args)
 		return err
 	})
 	return out, err
+}
+
+// askOnce is ask without repetitions, for a caller that must first read what a failed call has left.
+func (h *host) askOnce(ctx context.Context, service, method string, args wmi.Values) (wmi.Values, error) {
+	path, err := h.service(ctx, service)
+	if err != nil {
+		return nil, err
+	}
+	return h.run(ctx, path, method, args)
 }
 
 // do is ask for a method without results.

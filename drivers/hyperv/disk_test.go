@@ -243,9 +243,11 @@ func TestBackupDuringASnapshotKeepsItsCheckpoint(t *testing.T) {
 		spec := l.spec()
 		spec.Volumes = []driver.Volume{l.storage.lun("a", 1)}
 		g := l.guest(l.create(spec))
-		for range 2 { // a backup program makes the same call
-			require.NoError(t, g.createCheckpoint(l.ctx(), false))
-		}
+		require.NoError(t, g.createCheckpoint(l.ctx(), false))
+		backup := wmi.Settings{Class: "Msvm_VirtualSystemSnapshotSettingData",
+			Values: wmi.Values{"ConsistencyLevel": uint8(2), "IgnoreNonSnapshottableDisks": true}}
+		require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
+			wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(32768), "SnapshotSettings": backup}))
 		for range 2 {
 			require.ErrorContains(t, g.withoutCheckpoints(l.ctx()), "has the checkpoint")
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -191,4 +192,23 @@ func TestMigrationOutlastsItsCall(t *testing.T) {
 		}
 		m.from.requireEmpty()
 	}
+}
+
+func TestSweepKeepsOtherPlannedVMs(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, simulator.Config{}, simulator.Config{})
+	var seen lastUse
+	seen.times.Store(m.spec.InstanceID, time.Now().Add(-2*time.Hour)) // of an earlier migration
+	require.NoError(t, m.to.d.host.prunePlanned(m.to.ctx(), &seen, time.Hour))
+	m.spec.Image = nil
+	require.NotEmpty(t, m.prepare())
+	require.NoError(t, m.to.d.host.prunePlanned(m.to.ctx(), &seen, time.Hour))
+	require.Len(t, m.to.sim.VMs(), 1)
+
+	all, err := m.to.d.host.settingsOf(m.to.ctx(), m.spec.InstanceID, planned)
+	require.NoError(t, err)
+	g := &guest{host: m.to.d.host, vm: &vm{setting: all[0]}}
+	require.NoError(t, g.setVM(m.to.ctx(), wmi.Values{"ElementName": "kilonova-server"}))
+	require.NoError(t, g.prunePlanned(m.to.ctx(), &seen, -1))
+	require.Len(t, m.to.sim.VMs(), 1, "an operator's machine")
 }

@@ -1,7 +1,10 @@
 package hyperv
 
 import (
+	"context"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -44,5 +47,42 @@ func TestJobGoesWhileItIsListed(t *testing.T) {
 		spec := l.create(l.spec())
 		l.sim.Inject(simulator.Fault{Kind: simulator.COMError, Method: "Associated", Code: uint32(wmi.NotFound)})
 		l.stop(spec)
+	})
+}
+
+// failsAfterEffect is a host on which each call of a method has its effect, and returns a code of failure.
+type failsAfterEffect struct {
+	wmi.Service
+	method string
+	code   uint32
+}
+
+func (f failsAfterEffect) Invoke(ctx context.Context, path wmi.Path, method string,
+	args wmi.Values) (wmi.Values, uint32, error) {
+	out, code, err := f.Service.Invoke(ctx, path, method, args)
+	if method != f.method {
+		return out, code, err
+	}
+	time.Sleep(100 * time.Millisecond) // of virtual time, in which the job ends
+	return nil, f.code, err
+}
+
+func (l *lab) failAfterEffect(method string, code uint32) {
+	require.NoError(l.t, l.d.Close())
+	l.d = NewWith(l.d.log, failsAfterEffect{l.sim, method, code}, l.sim)
+	l.t.Cleanup(func() { require.NoError(l.t, l.d.Close()) })
+	require.NoError(l.t, l.d.Configure(l.ctx(), &driver.Configuration{Settings: l.settings(), DataDir: l.dataDir}))
+}
+
+func TestBackupOvertakesASnapshot(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		spec := l.spec()
+		spec.Volumes = []driver.Volume{l.storage.lun("a", 1)}
+		l.create(spec)
+		const wrongState = 32775
+		l.failAfterEffect("CreateSnapshot", wrongState) // the effect stands for the backup's checkpoint
+		req := &driver.SnapshotRequest{InstanceRef: *next(spec), Path: filepath.Join(t.TempDir(), "s"), Format: "vhdx"}
+		require.ErrorContains(t, l.d.Snapshot(l.ctx(), req), "has the checkpoint")
+		require.ErrorContains(t, l.guest(spec).withoutCheckpoints(l.ctx()), "has the checkpoint")
 	})
 }

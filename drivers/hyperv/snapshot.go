@@ -88,10 +88,20 @@ func (g *guest) createCheckpoint(ctx context.Context, quiesce bool) error {
 	} else if err := g.setVM(ctx, wmi.Values{"UserSnapshotType": policy}); err != nil {
 		return err
 	}
-	if err := g.update(func(r *record) { r.Checkpoint, r.Recovery = true, physical }); err != nil {
+	// The job that keeps Hyper-V busy may be making a checkpoint for a backup, which must not count as ours.
+	return retry(ctx, isBusy, func() error {
+		if err := g.withoutCheckpoints(ctx); err != nil {
+			return err
+		}
+		if err := g.update(func(r *record) { r.Checkpoint, r.Recovery = true, physical }); err != nil {
+			return err
+		}
+		_, err := g.askOnce(ctx, snapshotService, "CreateSnapshot", args)
+		if isBusy(err) {
+			return cmp.Or(g.update((*record).forgetCheckpoint), err)
+		}
 		return err
-	}
-	return g.do(ctx, snapshotService, "CreateSnapshot", args)
+	})
 }
 
 // ownsCheckpoint reports whether a snapshot may have left a checkpoint of a VirtualSystemType.

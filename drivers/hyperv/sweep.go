@@ -112,6 +112,11 @@ func (h *host) pruneParents(ctx context.Context, keep time.Duration) error {
 func (h *host) prunePlanned(ctx context.Context, seen *lastUse, keep time.Duration) error {
 	all, err := list[vmSetting](ctx, h, settingsClass, begins("ElementName", namePrefix),
 		equal("VirtualSystemType", planned))
+	for id := range seen.times.Range { // a later migration of the instance must not inherit the time
+		if !slices.ContainsFunc(all, func(s vmSetting) bool { return s.ElementName == namePrefix+id.(string) }) {
+			seen.times.Delete(id)
+		}
+	}
 	for i := 0; i < len(all) && err == nil; i++ {
 		id, ours := h.owner(&all[i])
 		g := &guest{host: h, id: id}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -112,7 +114,8 @@ func (h *host) folder(id string) string { return filepath.Join(h.cfg.InstancesDi
 // one arrives with the folder that it has on its source.
 func (h *host) owner(s *vmSetting) (id string, ours bool) {
 	id, ours = strings.CutPrefix(s.ElementName, namePrefix)
-	return id, ours && (s.VirtualSystemType == planned || s.isIn(h.folder(id)))
+	arrives := s.VirtualSystemType == planned && uuid.Validate(id) == nil // not an operator's "kilonova-server"
+	return id, ours && (arrives || s.isIn(h.folder(id)))
 }
 
 func (s *vmSetting) isIn(folder string) bool {

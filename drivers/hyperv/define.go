@@ -45,11 +45,36 @@ func (r resource) with(values wmi.Values) wmi.Settings {
 // busID returns the identity that a new device has on the guest's bus.
 func busID() []string { return []string{"{" + uuid.NewString() + "}"} }
 
-// add gives the virtual machine a device, and returns its path.
-func (g *guest) add(ctx context.Context, r resource, values wmi.Values) (wmi.Path, error) {
-	out, err := results[struct{ ResultingResourceSettings []wmi.Path }](g.ask(ctx, systemService, "AddResourceSettings",
-		wmi.Values{"AffectedConfiguration": g.vm.setting.Path, "ResourceSettings": []wmi.Settings{r.with(values)}}))
-	return first(out.ResultingResourceSettings, err)
+// add gives the virtual machine a device, and returns its path. A call that fails may have added it, so a
+// repetition looks for it first.
+func (g *guest) add(ctx context.Context, r resource, values wmi.Values) (path wmi.Path, _ error) {
+	args := wmi.Values{"AffectedConfiguration": g.vm.setting.Path, "ResourceSettings": []wmi.Settings{r.with(values)}}
+	tried := false
+	err := retry(ctx, isTransient, func() (err error) {
+		if tried {
+			path, err = g.findDevice(ctx, r, values)
+		}
+		if path != "" || err != nil {
+			return err
+		}
+		tried = true
+		out, err := g.askOnce(ctx, systemService, "AddResourceSettings", args)
+		added, err := results[struct{ ResultingResourceSettings []wmi.Path }](out, err)
+		path, err = first(added.ResultingResourceSettings, err)
+		return err
+	})
+	return path, err
+}
+
+// findDevice returns the path of the device that has these values, or "".
+func (g *guest) findDevice(ctx context.Context, r resource, values wmi.Values) (wmi.Path, error) {
+	all, err := devices[setting](ctx, g, r.class)
+	for _, s := range all {
+		if s.has(values) {
+			return s.Path, nil
+		}
+	}
+	return "", err
 }
 
 func (g *guest) removeDevice(ctx context.Context, path wmi.Path) error {

@@ -154,7 +154,8 @@ func features[T any](ctx context.Context, g *guest, port *nic, class string) ([]
 	return list[T](ctx, g.host, class, begins("InstanceID", port.InstanceID))
 }
 
-// lostFeature wraps the error for a feature that Hyper-V has reported as added, and lacks.
+// lostFeature wraps the error for a feature that Hyper-V may lack after a call that adds it. The
+// repetition begins by reading what the port has.
 type lostFeature struct{ error }
 
 func (l lostFeature) Unwrap() error { return l.error }
@@ -169,8 +170,11 @@ func (g *guest) addFeatures(ctx context.Context, port *nic, had int, all ...wmi.
 	if len(all) == 0 {
 		return nil
 	}
-	err := g.do(ctx, systemService, "AddFeatureSettings",
+	_, err := g.askOnce(ctx, systemService, "AddFeatureSettings",
 		wmi.Values{"AffectedConfiguration": port.Path, "FeatureSettings": all})
+	if isTransient(err) {
+		return lostFeature{err}
+	}
 	if err != nil {
 		return err
 	}

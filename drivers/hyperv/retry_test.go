@@ -86,3 +86,17 @@ func TestBackupOvertakesASnapshot(t *testing.T) {
 		require.ErrorContains(t, l.guest(spec).withoutCheckpoints(l.ctx()), "has the checkpoint")
 	})
 }
+
+func TestFailedAdditionIsNotDoubled(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		for _, method := range []string{"AddResourceSettings", "AddFeatureSettings"} {
+			const failed = 32768
+			l.failAfterEffect(method, failed)
+			spec := l.spec()
+			spec.Interfaces = []driver.Interface{newInterface(t)}
+			l.requireAsRecorded(l.create(spec))
+			require.Len(t, l.values(spec, adapter.class), 1)
+			l.destroy(spec)
+		}
+	})
+}

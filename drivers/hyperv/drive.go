@@ -19,6 +19,11 @@ type device struct {
 	HostResource             []string
 }
 
+// names reports whether a physical drive is set to a disk of the host.
+func (d *device) names(disk wmi.Path) bool {
+	return len(d.HostResource) > 0 && disk.Is(wmi.Path(d.HostResource[0]))
+}
+
 // bay is a drive of a virtual machine. A physical disk is its own medium.
 type bay struct {
 	drive  device
@@ -214,9 +219,7 @@ func (g *guest) insert(ctx context.Context, s *storage, d *drive, source string)
 // restarted, and get their own disks at their next start.
 func (g *guest) release(ctx context.Context, disk wmi.Path) error {
 	drives, err := list[device](ctx, g.host, deviceClass, equal("ResourceSubType", physicalDrive.subtype))
-	drives = slices.DeleteFunc(drives, func(d device) bool {
-		return len(d.HostResource) == 0 || !disk.Is(wmi.Path(d.HostResource[0]))
-	})
+	drives = slices.DeleteFunc(drives, func(d device) bool { return !d.names(disk) })
 	if len(drives) == 0 {
 		return err
 	}

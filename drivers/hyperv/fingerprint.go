@@ -178,12 +178,18 @@ func (h *host) checkMigration(ctx context.Context) driver.HostCheck {
 			"# For each other host: "+admitCommand(`DOMAIN\HOST$`))
 }
 
-// checkISCSI wants an initiator, and that Windows mounts no file system of a user's volume.
+// checkISCSI wants an initiator, that guests have their disks, and that Windows mounts no file system of
+// a user's volume.
 func (h *host) checkISCSI(ctx context.Context) driver.HostCheck {
 	name, err := h.initiator(ctx)
 	if err == nil && name == "" {
 		return outcome("iscsi", "", errors.New("the iSCSI initiator is stopped"), "",
 			"Set-Service MSiSCSI -StartupType Automatic\nStart-Service MSiSCSI")
+	}
+	lost, _ := h.guestsWithLostDisks(ctx) // checkHyperV reports a service that does not answer
+	if len(lost) > 0 {
+		return outcome("iscsi", "", fmt.Errorf("instances have lost an iSCSI disk: %s", strings.Join(lost, ", ")), "",
+			"# When the storage answers again, for each of them:\nopenstack server reboot --hard ID")
 	}
 	return outcome("iscsi", name, cmp.Or(err, h.keepsDisksOffline(ctx)), "",
 		"Set-StorageSetting -NewDiskPolicy OfflineShared")

@@ -20,6 +20,8 @@ import (
 // other.
 func (h *host) targetsDir() string { return filepath.Join(h.cfg.StateDir, "targets") }
 
+func (h *host) targetNote(target string) string { return filepath.Join(h.targetsDir(), digest(target)) }
+
 type session struct {
 	Path              wmi.Path `wmi:"path"`
 	SessionIdentifier string
@@ -62,6 +64,9 @@ func (d *Driver) VolumeConnector(ctx context.Context) (*driver.VolumeConnector, 
 // lunTimeout is how long Windows may take to show a disk after the login.
 const lunTimeout = 30 * time.Second
 
+// reconnectTimeout is how long Windows gets to reconnect a session, which other guests may be using.
+const reconnectTimeout = 15 * time.Second
+
 // connectLUN logs in to the target of a volume, and returns its disk as Hyper-V names it. The disk's number
 // changes with each start of the host, so it is never stored. The volume must be in a record, or logOut may
 // end the session.
@@ -72,28 +77,32 @@ func (h *host) connectLUN(ctx context.Context, v *driver.Volume) (path wmi.Path,
 		return "", err
 	}
 	defer unlock()
-	loggedIn, deadline := false, time.Now().Add(lunTimeout)
+	loggedIn, began := false, time.Now()
 	err = poll(ctx, func() (bool, error) {
 		sessions, err := h.sessions(ctx, target)
 		live := slices.IndexFunc(sessions, func(s session) bool { return s.IsConnected })
+		waited := time.Since(began)
+		replaceable := !loggedIn && waited > reconnectTimeout && exists(h.targetNote(target))
 		switch {
 		case err != nil:
-		case time.Now().After(deadline):
+		case waited > lunTimeout && live < 0:
+			err = unavailable("the session has no connection; see Get-IscsiSession")
+		case waited > lunTimeout:
 			err = unavailable("Windows shows no disk for LUN %d", v.ISCSI.LUN)
-		case live < 0:
+		case live >= 0:
+			path, err = h.findLUN(ctx, sessions[live], v.ISCSI.LUN)
+		case len(sessions) == 0 || replaceable:
 			err = h.logIn(ctx, v, target, sessions)
 			if !loggedIn { // a portal that does not answer can take all of the time
-				loggedIn, deadline = true, time.Now().Add(lunTimeout)
+				loggedIn, began = true, time.Now()
 			}
-		default:
-			path, err = h.findLUN(ctx, sessions[live], v.ISCSI.LUN)
 		}
 		return path != "", err
 	})
 	return path, inContext(err, fmt.Sprintf("connect volume %s at the iSCSI target %s", v.ID, target))
 }
 
-// logIn tries the portals of a volume in turn. dead has the sessions that have lost their connection.
+// logIn tries the portals of a volume in turn. dead has the driver's sessions without a connection.
 func (h *host) logIn(ctx context.Context, v *driver.Volume, target string, dead []session) (err error) {
 	name, err := h.initiator(ctx)
 	if want := v.ISCSI.Initiator; err == nil && (name == "" || want != "" && !strings.EqualFold(want, name)) {
@@ -110,14 +119,13 @@ func (h *host) logIn(ctx context.Context, v *driver.Volume, target string, dead 
 			return err
 		}
 	}
-	note := filepath.Join(h.targetsDir(), digest(target))
-	if len(dead) > 0 && exists(note) {
+	if len(dead) > 0 {
 		h.log.Warn("replacing an iSCSI session without a connection", "target", target)
 		if err := h.disconnect(ctx, target); err != nil { // Windows refuses while a guest holds one of its disks
 			h.log.Warn("dead iSCSI session kept beside the new one", "target", target, "error", err)
 		}
 	}
-	if err := h.produce(ctx, note, func(draft string) error {
+	if err := h.produce(ctx, h.targetNote(target), func(draft string) error {
 		return writeFile(draft, strings.NewReader(target))
 	}); err != nil {
 		return err
@@ -298,4 +306,32 @@ func (h *host) keepsDisksOffline(ctx context.Context) error {
 		return conflict("Windows brings new iSCSI disks online (want the NewDiskPolicy OfflineShared or OfflineAll)")
 	}
 	return err
+}
+
+// guestsWithLostDisks returns the sorted ids of the guests that are on, and have a disk that Windows has
+// removed. The driver does not plug it in again: the guest's cache has writes that the volume lacks.
+func (h *host) guestsWithLostDisks(ctx context.Context) (ids []string, _ error) {
+	drives, err := list[device](ctx, h, deviceClass, equal("ResourceSubType", physicalDrive.subtype))
+	if len(drives) == 0 {
+		return nil, err
+	}
+	disks, err := list[object](ctx, h, "Msvm_DiskDrive")
+	if err != nil {
+		return nil, err
+	}
+	lost := slices.DeleteFunc(drives, func(d device) bool {
+		return slices.ContainsFunc(disks, func(disk object) bool { return d.names(disk.Path) })
+	})
+	if len(lost) == 0 {
+		return nil, nil
+	}
+	vms, err := h.findAll(ctx)
+	for id, v := range vms {
+		owns := func(d device) bool { return strings.HasPrefix(d.InstanceID, v.setting.InstanceID) }
+		if v.EnabledState != off && v.EnabledState != saved && slices.ContainsFunc(lost, owns) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids, err
 }

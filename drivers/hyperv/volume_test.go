@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -109,20 +110,38 @@ func TestVolumeOfAnotherInitiator(t *testing.T) {
 	require.ErrorContains(t, second(l.d.Create(l.ctx(), spec)), "start the service MSiSCSI")
 }
 
-func TestDeadSessionsAreReplaced(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, simulator.Config{}).start()
+func TestOperatorsDeadSessionStays(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		spec := l.spec()
+		spec.Volumes = []driver.Volume{l.storage.lun("a", 1)}
+		l.create(spec)
+		require.NoError(t, os.Remove(l.d.host.targetNote(spec.Volumes[0].ISCSI.IQN)))
+		l.sim.CutStorage()
+		err := l.d.Reboot(t.Context(), &driver.RebootRequest{InstanceRef: *next(spec), Type: driver.RebootHard})
+		require.ErrorContains(t, err, "has no connection")
+		l.destroy(spec)
+		require.Len(t, l.sim.Sessions(), 1)
+	})
+}
+
+func TestDeadSessionsAreReplaced(t *testing.T) { onVirtualTime(t, testDeadSessionsAreReplaced) }
+
+func testDeadSessionsAreReplaced(t *testing.T, l *lab) {
 	one, other := l.spec(), l.spec()
 	one.Volumes = []driver.Volume{l.storage.lun("a", 1), l.storage.smb(t)}
 	other.Volumes = []driver.Volume{l.storage.lun("a", 2)}
 	l.create(one)
 	l.sim.CutStorage()
+	cut := time.Now()
 	require.NoError(t, l.reboot(one))
+	require.Greater(t, time.Since(cut), reconnectTimeout, "Windows may reconnect first")
+	require.True(t, l.d.host.checkISCSI(l.ctx()).Passed)
 	require.Len(t, l.sim.Sessions(), 1)
 
 	l.create(other)
 	l.sim.CutStorage() // Windows keeps this session for the guest that runs
 	for _, spec := range []*driver.InstanceSpec{one, other} {
+		require.Contains(t, l.d.host.checkISCSI(l.ctx()).Text, spec.InstanceID)
 		require.NoError(t, l.reboot(spec))
 		l.requireOwnDisks(spec)
 		l.destroy(spec)

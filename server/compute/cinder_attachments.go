@@ -19,8 +19,8 @@ func (c *cinderVolumes) AttachVolume(ctx context.Context, caller policy.Caller, 
 			a, err = c.attach(ctx, caller, ins, disk)
 			return err
 		})
-	if err != nil {
-		return nil, err
+	if err != nil || !spec.AwaitHost {
+		return a, err
 	}
 	if err := awaitHyperVVolume(ctx, c.core, ins, structs.VolumeID(spec.VolumeID), caller.RequestID); err != nil {
 		return nil, err

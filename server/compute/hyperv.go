@@ -9,7 +9,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -66,7 +65,7 @@ const hyperVVolumeTimeout = 30 * time.Second
 // limits of a volume only when a host connects to it, which is before the guest is changed.
 func awaitHyperVVolume(ctx context.Context, core nomadlike.Core, ins *instances.Instance, id structs.VolumeID,
 	requestID string) error {
-	if hyperVGeneration(ins) == 0 || fsm.BatchOf(ctx) != nil { // a batch begins with its commit
+	if hyperVGeneration(ins) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, hyperVVolumeTimeout)

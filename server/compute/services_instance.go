@@ -70,6 +70,8 @@ type AttachmentSpec struct {
 	VolumeID, Device, Tag string
 	DeleteOnTermination   bool
 	Multiattach           bool // the client knows volumes with several attachments
+	// AwaitHost waits for a refusal that only a Hyper-V host can give. Duties and batches must not wait.
+	AwaitHost bool
 }
 
 // AssistedSnapshot is a snapshot that the hypervisor makes for the volume service, of a volume in a

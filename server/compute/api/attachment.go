@@ -130,7 +130,7 @@ func (s *service) attachVolume(r *httpapi.Request) (any, error) {
 	}
 	in := &body.Attachment
 	made, err := s.AttachVolume(r.Context(), r.Caller, instanceID(r), compute.AttachmentSpec{VolumeID: in.VolumeID,
-		Device: in.Device, Tag: in.Tag, DeleteOnTermination: bool(in.Delete),
+		Device: in.Device, Tag: in.Tag, DeleteOnTermination: bool(in.Delete), AwaitHost: true,
 		Multiattach: r.Version >= multiattachSince}, r.Version >= shelvedSince)
 	if err != nil {
 		return nil, err

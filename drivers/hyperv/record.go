@@ -37,6 +37,8 @@ type record struct {
 	Started time.Time `json:"started,omitzero"`
 	// Checkpoint is set while a checkpoint of a snapshot may exist.
 	Checkpoint bool `json:"checkpoint,omitempty"`
+	// CheckpointAsked is when the driver asked for it, in Unix seconds, until Hyper-V has confirmed it.
+	CheckpointAsked int64 `json:"checkpoint_asked,omitempty"`
 	// Recovery is set while that checkpoint may have the type that backup programs use.
 	Recovery bool `json:"recovery,omitempty"`
 	// Moving is set while the guest may be on the other host of a live migration.

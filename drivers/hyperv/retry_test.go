@@ -100,3 +100,14 @@ func TestFailedAdditionIsNotDoubled(t *testing.T) {
 		}
 	})
 }
+
+func TestLaterCheckpointIsNotThatOfALostRequest(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		g := l.guest(l.create(l.spec()))
+		asked := time.Now().Add(-2 * checkpointDelay)
+		require.NoError(t, g.update(func(r *record) { r.Checkpoint, r.CheckpointAsked = true, asked.Unix() }))
+		require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
+			wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
+		require.ErrorContains(t, g.withoutCheckpoints(l.ctx()), "has the checkpoint")
+	})
+}

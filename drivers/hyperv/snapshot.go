@@ -93,19 +93,33 @@ func (g *guest) createCheckpoint(ctx context.Context, quiesce bool) error {
 		if err := g.withoutCheckpoints(ctx); err != nil {
 			return err
 		}
-		if err := g.update(func(r *record) { r.Checkpoint, r.Recovery = true, physical }); err != nil {
+		err := g.update(func(r *record) {
+			r.Checkpoint, r.Recovery = true, physical
+			r.CheckpointAsked = time.Now().Unix()
+		})
+		if err != nil {
 			return err
 		}
-		_, err := g.askOnce(ctx, snapshotService, "CreateSnapshot", args)
+		_, err = g.askOnce(ctx, snapshotService, "CreateSnapshot", args)
 		if isBusy(err) {
 			return cmp.Or(g.update((*record).forgetCheckpoint), err)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return g.update(func(r *record) { r.CheckpointAsked = 0 })
 	})
 }
 
+// checkpointDelay is how long after an unconfirmed request a new checkpoint counts as its result. The request may
+// never have reached Hyper-V, and a later checkpoint may be an operator's or a backup's.
+const checkpointDelay = 30 * time.Second
+
 // ownsCheckpoint reports whether a snapshot may have left a checkpoint of a VirtualSystemType.
-func (r *record) ownsCheckpoint(systemType string) bool {
+func (r *record) ownsCheckpoint(systemType string, created time.Time) bool {
+	if r.CheckpointAsked != 0 && created.Sub(time.Unix(r.CheckpointAsked, 0)) > checkpointDelay {
+		return false
+	}
 	if r.Recovery {
 		return r.Checkpoint && strings.HasSuffix(systemType, ":Recovery")
 	}
@@ -128,7 +142,7 @@ func (g *guest) withoutCheckpoints(ctx context.Context) error {
 	// A snapshot begins without checkpoints, so its own is the oldest.
 	slices.SortFunc(all, func(a, b checkpoint) int { return a.CreationTime.Compare(b.CreationTime) })
 	for _, c := range all {
-		if !g.record.ownsCheckpoint(c.VirtualSystemType) {
+		if !g.record.ownsCheckpoint(c.VirtualSystemType, c.CreationTime) {
 			return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first",
 				g.id, c.ElementName)
 		}
@@ -150,7 +164,10 @@ func (g *guest) withoutCheckpoints(ctx context.Context) error {
 	return g.update((*record).forgetCheckpoint)
 }
 
-func (r *record) forgetCheckpoint() { r.Checkpoint, r.Recovery = false, false }
+func (r *record) forgetCheckpoint() {
+	r.Checkpoint, r.Recovery = false, false
+	r.CheckpointAsked = 0
+}
 
 // merged reports whether the virtual machine has its own disks back. The merge begins after the job that
 // removes a checkpoint has ended.

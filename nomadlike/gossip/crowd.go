@@ -94,13 +94,15 @@ func (c *Crowd) Leave() error {
 	if err != nil {
 		return err
 	}
-	return c.withServers(func(addr string) error {
+	err = c.withServers(func(addr string) error {
 		return c.announce(addr, func() {
 			for i := range c.nodes {
 				c.nodes[i].State = memberlist.StateLeft
 			}
 		})
 	})
+	// The pool leaves next. If it took the members for alive, it would tell them, and might miss the servers.
+	return errors.Join(err, c.refresh(c.pool.Addr()))
 }
 
 // Close stops the members. Without a previous Leave, the other agents see failures.

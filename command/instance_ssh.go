@@ -50,7 +50,7 @@ func (c *instanceSSH) run(ctx context.Context, q *request) error {
 	if status := instance.text("status"); !isOneOf(status, "ACTIVE|RESCUE|VERIFY_RESIZE|MIGRATING|REBOOT|HARD_REBOOT") {
 		return fmt.Errorf("the instance is %s (want a running one)", status)
 	}
-	// The address of a simulated guest may be that of a real machine. An error is no obstacle, because a
+	// The address of a simulated guest may be that of a real machine. A failed lookup is ignored, because a
 	// policy or a proxy may offer only the OpenStack APIs.
 	native, err := q.connection.native.Instance(ctx, instance.text("id"))
 	if err == nil && native.Simulated {

@@ -71,7 +71,7 @@ func (c *cluster) lockImage(ctx context.Context, r imageRecord) (unlock func(), 
 	return imageLocks.Lock(ctx, c.vcenter.url.Host+" "+r.Datastore+" "+r.Content)
 }
 
-// template returns that of an image on the cluster's datastore, and uploads the image if there is none.
+// template returns the image's template on the cluster's datastore. If it is missing, it uploads the image.
 // The upload goes on when ctx ends, for the repetition of the call and for other builds.
 func (d *Driver) template(ctx context.Context, c *cluster, image source) (*object.VirtualMachine, error) {
 	want := imageRecord{Content: image.content, Datastore: c.datastore.Value, UUID: uuid.NewString()}

@@ -221,8 +221,7 @@ func (g *guest) defineACLs(ctx context.Context, port *nic, i *driver.Interface) 
 	if omitted > 0 && len(added)+len(stale) > 0 {
 		g.log.Warn("rules that Hyper-V cannot express pass nothing", "port_id", i.ID, "rules", omitted)
 	}
-	if err := g.addFeatures(ctx, port, len(old), added...); err != nil {
-		return err
-	}
-	return cmp.Or(g.removeFeatures(ctx, stale...), tooMany)
+	// Revoked rules go also if the new ones cannot be added.
+	err = g.addFeatures(ctx, port, len(old), added...)
+	return cmp.Or(err, g.removeFeatures(ctx, stale...), tooMany)
 }

@@ -112,14 +112,19 @@ func (h *host) invoke(ctx context.Context, path wmi.Path, method string,
 	return out, "", codeError(method, code, "")
 }
 
-// run calls a method and waits for its job. If ctx ends first, it terminates the job.
+// run calls a method and waits for its job.
 func (h *host) run(ctx context.Context, path wmi.Path, method string, args wmi.Values) (wmi.Values, error) {
 	out, path, err := h.invoke(ctx, path, method, args)
 	if err != nil || path == "" {
 		return out, err
 	}
+	return out, h.await(ctx, path, method)
+}
+
+// await waits for the job of a method. If ctx ends first, it terminates the job.
+func (h *host) await(ctx context.Context, path wmi.Path, method string) error {
 	var j job
-	err = poll(ctx, func() (bool, error) {
+	err := poll(ctx, func() (bool, error) {
 		next, err := h.job(ctx, path)
 		if err == nil {
 			j = next
@@ -132,12 +137,12 @@ func (h *host) run(ctx context.Context, path wmi.Path, method string, args wmi.V
 		h.terminate(brief, j)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if j.JobState == jobWarnings {
 		h.log.Warn("job of Hyper-V ended with a warning", "method", method, "warning", j.ErrorDescription)
 	}
-	return out, j.failure(method)
+	return j.failure(method)
 }
 
 // ask runs a method of one of Hyper-V's services, and returns its out parameters.

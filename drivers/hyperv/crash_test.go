@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -75,6 +76,10 @@ func (l *lab) crashing(n int, spec *driver.InstanceSpec, method func(*Driver) er
 
 	l.start().d.remember(spec.Volumes...)
 	if err = method(l.d); errors.Is(err, errGone) { // by a job of the dead driver
+		err = method(l.d)
+	}
+	if strings.Contains(fmt.Sprint(err), "has the checkpoint") { // it died before it had recorded the job
+		l.deleteCheckpoint(spec)
 		err = method(l.d)
 	}
 	require.NoError(l.t, err)

@@ -143,6 +143,8 @@ func TestCheckpointOfALostAnswer(t *testing.T) {
 	l.sim.Inject(simulator.Fault{Kind: simulator.AnswerLost, Method: "CreateSnapshot"})
 	req := &driver.SnapshotRequest{InstanceRef: *next(spec), Path: filepath.Join(t.TempDir(), "s"), Format: "vhdx"}
 	require.ErrorIs(t, l.d.Snapshot(l.ctx(), req), driver.ErrUnavailable)
+	require.ErrorContains(t, l.d.Snapshot(l.ctx(), req), "has the checkpoint", "nothing shows whose it is")
+	l.deleteCheckpoint(spec)
 	require.NoError(t, l.d.Snapshot(l.ctx(), req))
 	l.requireAsRecorded(spec)
 }
@@ -200,9 +202,7 @@ func TestCheckpointOfAKilledSnapshot(t *testing.T) {
 		spec := l.spec()
 		spec.Volumes = []driver.Volume{l.storage.smb(t)}
 		g := l.guest(l.create(spec))
-		require.NoError(t, g.update(func(r *record) { r.Checkpoint = true }))
-		require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
-			wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
+		require.NoError(t, g.createCheckpoint(l.ctx(), false))
 		require.NoError(t, next(l, spec), name)
 		left, _ := filepath.Glob(filepath.Join(l.storage.dir, "*.avhdx"))
 		require.Empty(t, left, name)

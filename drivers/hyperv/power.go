@@ -22,7 +22,7 @@ func (g *guest) start(ctx context.Context) (err error) {
 			return conflict("instance %s cannot start, because %s", g.id, damage)
 		}
 		if g.vm != nil && g.record.Checkpoint { // define may remove a volume
-			err = g.withoutCheckpoints(ctx)
+			_, err = g.removeCheckpoint(ctx)
 		}
 		if err == nil {
 			err = g.define(ctx)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -37,10 +38,10 @@ type record struct {
 	Started time.Time `json:"started,omitzero"`
 	// Checkpoint is set while a checkpoint of a snapshot may exist.
 	Checkpoint bool `json:"checkpoint,omitempty"`
-	// CheckpointAsked is when the driver asked for it, in Unix seconds, until Hyper-V has confirmed it.
-	CheckpointAsked int64 `json:"checkpoint_asked,omitempty"`
-	// Recovery is set while that checkpoint may have the type that backup programs use.
-	Recovery bool `json:"recovery,omitempty"`
+	// CheckpointJob is the job that makes it, until CheckpointID is known.
+	CheckpointJob wmi.Path `json:"checkpoint_job,omitempty"`
+	// CheckpointID is the InstanceID of its settings.
+	CheckpointID string `json:"checkpoint_id,omitempty"`
 	// Moving is set while the guest may be on the other host of a live migration.
 	Moving bool `json:"moving,omitempty"`
 }

@@ -2,6 +2,8 @@ package hyperv
 
 import (
 	"context"
+	"fmt"
+	"net/netip"
 	"path/filepath"
 	"testing"
 	"time"
@@ -101,13 +103,46 @@ func TestFailedAdditionIsNotDoubled(t *testing.T) {
 	})
 }
 
-func TestLaterCheckpointIsNotThatOfALostRequest(t *testing.T) {
+func TestOthersCheckpointAfterAKilledSnapshot(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, l *lab) {
-		g := l.guest(l.create(l.spec()))
-		asked := time.Now().Add(-2 * checkpointDelay)
-		require.NoError(t, g.update(func(r *record) { r.Checkpoint, r.CheckpointAsked = true, asked.Unix() }))
-		require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
-			wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
-		require.ErrorContains(t, g.withoutCheckpoints(l.ctx()), "has the checkpoint")
+		for _, hasMadeOne := range []bool{false, true} {
+			spec := l.create(l.spec())
+			g := l.guest(spec)
+			require.NoError(t, g.update(func(r *record) { r.Checkpoint = true }))
+			if hasMadeOne {
+				require.NoError(t, g.createCheckpoint(l.ctx(), false))
+				l.deleteCheckpoint(spec)
+			}
+			require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
+				wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
+			require.NoError(t, l.reboot(spec))
+			require.ErrorContains(t, l.guest(spec).withoutCheckpoints(l.ctx()), "has the checkpoint")
+			l.destroy(spec)
+		}
+	})
+}
+
+// deleteCheckpoint does what the driver asks of the operator.
+func (l *lab) deleteCheckpoint(spec *driver.InstanceSpec) {
+	g := l.guest(spec)
+	c, err := first(g.checkpoints(l.ctx()))
+	require.NoError(l.t, err)
+	require.NoError(l.t, g.do(l.ctx(), snapshotService, "DestroySnapshot", wmi.Values{"AffectedSnapshot": c.Path}))
+	require.NoError(l.t, poll(l.ctx(), func() (bool, error) { return g.merged(l.ctx()) }))
+}
+
+func TestRevokedRulesGoIfNewOnesFail(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		spec, nic := l.spec(), newInterface(t)
+		rule := driver.FilterRule{Ingress: true, Remote: netip.MustParsePrefix("198.51.100.0/24"), Protocol: tcp}
+		nic.SwitchPort.Filter.Rules = []driver.FilterRule{rule}
+		spec.Interfaces = []driver.Interface{nic}
+		require.Contains(t, fmt.Sprint(l.values(l.create(spec), aclClass)), "198.51.100.0")
+		const badParameter = 32773
+		l.failAfterEffect("AddFeatureSettings", badParameter)
+		nic.SwitchPort.Filter.Rules[0].Remote = netip.MustParsePrefix("203.0.113.0/24")
+		req := &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic}
+		require.Error(t, l.d.UpdateInterface(l.ctx(), req))
+		require.NotContains(t, fmt.Sprint(l.values(spec, aclClass)), "198.51.100.0")
 	})
 }

@@ -3,6 +3,7 @@ package hyperv
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -93,80 +94,118 @@ func (g *guest) createCheckpoint(ctx context.Context, quiesce bool) error {
 		if err := g.withoutCheckpoints(ctx); err != nil {
 			return err
 		}
-		err := g.update(func(r *record) {
-			r.Checkpoint, r.Recovery = true, physical
-			r.CheckpointAsked = time.Now().Unix()
-		})
-		if err != nil {
-			return err
-		}
-		_, err = g.askOnce(ctx, snapshotService, "CreateSnapshot", args)
-		if isBusy(err) {
-			return cmp.Or(g.update((*record).forgetCheckpoint), err)
-		}
-		if err != nil {
-			return err
-		}
-		return g.update(func(r *record) { r.CheckpointAsked = 0 })
+		return g.askForCheckpoint(ctx, args)
 	})
 }
 
-// checkpointDelay is how long after an unconfirmed request a new checkpoint counts as its result. The request may
-// never have reached Hyper-V, and a later checkpoint may be an operator's or a backup's.
-const checkpointDelay = 30 * time.Second
-
-// ownsCheckpoint reports whether a snapshot may have left a checkpoint of a VirtualSystemType.
-func (r *record) ownsCheckpoint(systemType string, created time.Time) bool {
-	if r.CheckpointAsked != 0 && created.Sub(time.Unix(r.CheckpointAsked, 0)) > checkpointDelay {
-		return false
-	}
-	if r.Recovery {
-		return r.Checkpoint && strings.HasSuffix(systemType, ":Recovery")
-	}
-	return r.Checkpoint && strings.HasSuffix(systemType, ":Realized")
-}
-
-// withoutCheckpoints removes the checkpoint that a snapshot has left, and waits until the disks are merged.
-// It is ErrConflict if the virtual machine has any other.
-func (g *guest) withoutCheckpoints(ctx context.Context) error {
-	type checkpoint struct {
-		setting
-		ElementName, VirtualSystemType string
-		CreationTime                   time.Time
-	}
-	all, err := list[checkpoint](ctx, g.host, settingsClass, equal("VirtualSystemIdentifier", g.vm.guid()),
-		begins("VirtualSystemType", "Microsoft:Hyper-V:Snapshot:"))
+// askForCheckpoint calls Hyper-V once, and records each step. A checkpoint has no mark of its maker, so only
+// the success of the call shows that it is the driver's.
+func (g *guest) askForCheckpoint(ctx context.Context, args wmi.Values) error {
+	service, err := g.service(ctx, snapshotService)
 	if err != nil {
 		return err
 	}
-	// A snapshot begins without checkpoints, so its own is the oldest.
+	err = g.update(func(r *record) {
+		r.forgetCheckpoint()
+		r.Checkpoint = true
+	})
+	if err != nil {
+		return err
+	}
+	_, job, err := g.invoke(ctx, service, "CreateSnapshot", args)
+	if err == nil && job != "" {
+		err = g.update(func(r *record) { r.CheckpointJob = job })
+		err = cmp.Or(err, g.await(ctx, job, "CreateSnapshot"))
+	}
+	if err != nil {
+		return err
+	}
+	return g.claimCheckpoint(ctx)
+}
+
+type checkpoint struct {
+	setting
+	ElementName  string
+	CreationTime time.Time
+}
+
+// checkpoints returns those of the virtual machine, the oldest first.
+func (g *guest) checkpoints(ctx context.Context) ([]checkpoint, error) {
+	all, err := list[checkpoint](ctx, g.host, settingsClass, equal("VirtualSystemIdentifier", g.vm.guid()),
+		begins("VirtualSystemType", "Microsoft:Hyper-V:Snapshot:"))
 	slices.SortFunc(all, func(a, b checkpoint) int { return a.CreationTime.Compare(b.CreationTime) })
+	return all, err
+}
+
+// claimCheckpoint records the result of a successful call. A snapshot begins without checkpoints, so its own
+// is the oldest.
+func (g *guest) claimCheckpoint(ctx context.Context) error {
+	all, err := g.checkpoints(ctx)
+	if len(all) == 0 {
+		return err
+	}
+	return g.update(func(r *record) { r.CheckpointID, r.CheckpointJob = all[0].InstanceID, "" })
+}
+
+// resumeCheckpoint claims the checkpoint of a job whose end the driver has not seen.
+func (g *guest) resumeCheckpoint(ctx context.Context) error {
+	if !g.record.Checkpoint || g.record.CheckpointJob == "" {
+		return nil
+	}
+	j, err := g.job(ctx, g.record.CheckpointJob)
+	if errors.Is(err, errGone) { // Hyper-V keeps a job for some minutes
+		return nil
+	}
+	if err != nil || j.failure("CreateSnapshot") != nil {
+		return err
+	}
+	return g.claimCheckpoint(ctx)
+}
+
+// removeCheckpoint removes the checkpoint that a snapshot has left, and returns the others. If there are none,
+// it waits until the disks are merged.
+func (g *guest) removeCheckpoint(ctx context.Context) (others []checkpoint, _ error) {
+	if err := g.resumeCheckpoint(ctx); err != nil {
+		return nil, err
+	}
+	all, err := g.checkpoints(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range all {
-		if !g.record.ownsCheckpoint(c.VirtualSystemType, c.CreationTime) {
-			return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first",
-				g.id, c.ElementName)
+		if c.InstanceID != g.record.CheckpointID {
+			others = append(others, c)
+			continue
 		}
 		if err := g.do(ctx, snapshotService, "DestroySnapshot", wmi.Values{"AffectedSnapshot": c.Path}); err != nil {
-			return err
-		}
-		if len(all) > 1 { // the others must not count as the oldest next
-			if err := g.update((*record).forgetCheckpoint); err != nil {
-				return err
-			}
+			return nil, err
 		}
 	}
 	if !g.record.Checkpoint && !g.vm.has(statusMerging) {
-		return nil
+		return others, nil
 	}
-	if err := poll(ctx, func() (bool, error) { return g.merged(ctx) }); err != nil {
-		return err
+	if len(others) > 0 {
+		g.log.Warn("checkpoint kept, because it may not be that of a snapshot", "instance_id", g.id,
+			"checkpoint", others[0].ElementName)
+	} else if err := poll(ctx, func() (bool, error) { return g.merged(ctx) }); err != nil {
+		return nil, err
 	}
-	return g.update((*record).forgetCheckpoint)
+	return others, g.update((*record).forgetCheckpoint)
+}
+
+// withoutCheckpoints is removeCheckpoint, and is ErrConflict if the virtual machine has any other.
+func (g *guest) withoutCheckpoints(ctx context.Context) error {
+	others, err := g.removeCheckpoint(ctx)
+	if len(others) > 0 {
+		return conflict("the virtual machine of instance %s has the checkpoint %q; delete it in Hyper-V first",
+			g.id, others[0].ElementName)
+	}
+	return err
 }
 
 func (r *record) forgetCheckpoint() {
-	r.Checkpoint, r.Recovery = false, false
-	r.CheckpointAsked = 0
+	r.Checkpoint = false
+	r.CheckpointJob, r.CheckpointID = "", ""
 }
 
 // merged reports whether the virtual machine has its own disks back. The merge begins after the job that

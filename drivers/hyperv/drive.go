@@ -121,6 +121,10 @@ func (g *guest) defineDrives(ctx context.Context) error {
 				continue
 			}
 		}
+		if isCheckpointFile(b.source()) { // the disk itself lacks the newest data
+			return conflict("the disks of instance %s cannot change while it has a checkpoint; delete that in "+
+				"Hyper-V first", g.id)
+		}
 		if err := g.removeDrive(ctx, s, at); err != nil {
 			return err
 		}

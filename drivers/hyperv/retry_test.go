@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -144,5 +145,41 @@ func TestRevokedRulesGoIfNewOnesFail(t *testing.T) {
 		req := &driver.InterfaceRequest{InstanceRef: *next(spec), Interface: nic}
 		require.Error(t, l.d.UpdateInterface(l.ctx(), req))
 		require.NotContains(t, fmt.Sprint(l.values(spec, aclClass)), "198.51.100.0")
+	})
+}
+
+func TestCheckpointOfAnUnwatchedJob(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		for _, replaced := range []bool{false, true} {
+			spec := l.create(l.spec())
+			g := l.guest(spec)
+			args := wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}
+			out, err := g.ask(l.ctx(), snapshotService, "CreateSnapshot", args)
+			require.NoError(t, err)
+			job := wmi.Path(out["Job"].(string))
+			require.NoError(t, g.update(func(r *record) { r.Checkpoint, r.CheckpointJob = true, job }))
+			if replaced {
+				l.deleteCheckpoint(spec)
+				time.Sleep(time.Second) // of virtual time
+				require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot", args))
+			}
+			others, err := g.removeCheckpoint(l.ctx())
+			require.NoError(t, err)
+			require.Equal(t, replaced, len(others) > 0)
+			l.destroy(spec)
+		}
+	})
+}
+
+func TestVolumeDoesNotLeaveItsCheckpoint(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, l *lab) {
+		spec := l.spec()
+		spec.Volumes = []driver.Volume{l.storage.smb(t)}
+		g := l.guest(l.create(spec))
+		require.NoError(t, g.do(l.ctx(), snapshotService, "CreateSnapshot",
+			wmi.Values{"AffectedSystem": g.vm.Path, "SnapshotType": uint16(2)}))
+		l.stop(spec)
+		g.record.Drives = slices.DeleteFunc(g.record.Drives, func(d drive) bool { return d.Volume != nil })
+		require.ErrorContains(t, g.defineDrives(l.ctx()), "while it has a checkpoint")
 	})
 }

@@ -159,6 +159,14 @@ func (g *guest) resumeCheckpoint(ctx context.Context) error {
 	if err != nil || j.failure("CreateSnapshot") != nil {
 		return err
 	}
+	all, err := g.checkpoints(ctx)
+	if len(all) == 0 {
+		return err
+	}
+	end, _ := wmi.Decode[struct{ TimeOfLastStateChange time.Time }](j.Object) // without a time, nothing is claimed
+	if all[0].CreationTime.After(end.TimeOfLastStateChange) {                 // somebody has deleted that of the job
+		return nil
+	}
 	return g.claimCheckpoint(ctx)
 }
 
@@ -216,6 +224,10 @@ func (g *guest) merged(ctx context.Context) (bool, error) {
 		err = g.refresh(ctx, g.vm)
 	}
 	return !g.vm.has(statusMerging) && !slices.ContainsFunc(media, func(m device) bool {
-		return len(m.HostResource) > 0 && strings.HasPrefix(strings.ToLower(filepath.Ext(m.HostResource[0])), ".avhd")
+		return len(m.HostResource) > 0 && isCheckpointFile(m.HostResource[0])
 	}), err
+}
+
+func isCheckpointFile(path string) bool {
+	return strings.HasPrefix(strings.ToLower(filepath.Ext(path)), ".avhd")
 }

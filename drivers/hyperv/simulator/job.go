@@ -113,7 +113,7 @@ func (h *Host) end(j *job, state int, err error) {
 	j.ended, j.live = true, nil
 	j.set(props{"JobState": state, "Cancellable": false})
 	if err == nil {
-		j.set(props{"PercentComplete": 100})
+		j.set(props{"PercentComplete": 100, "TimeOfLastStateChange": datetime(time.Now())})
 	} else {
 		h.logf("job of %s failed: %v", j.name(), err)
 		code := uint32(guessFailedJob)

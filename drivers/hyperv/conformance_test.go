@@ -1,9 +1,11 @@
 package hyperv
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -23,7 +25,7 @@ func (l *lab) harness(generation int, f *faults) *conformance.Harness {
 	l.t.Cleanup(l.requireEmpty)
 	h := &conformance.Harness{
 		New: func(log hclog.Logger) driver.Driver {
-			return stubborn{NewWith(log, faultyWMI{l.sim, f}, l.sim), l.sim}
+			return stubborn{NewWith(log, faultyWMI{l.sim, f}, l.sim), l.sim, f}
 		},
 		Config: l.settings(), DataDir: l.dataDir, Timeout: testwait.Timeout, ConsoleContains: "login:", Parallel: 4,
 		Spec:           func(testing.TB) *driver.InstanceSpec { return l.spec() },
@@ -50,7 +52,8 @@ func (l *lab) harness(generation int, f *faults) *conformance.Harness {
 // stubborn makes the guests of StubbornSpec deaf, whose ids only the suite knows.
 type stubborn struct {
 	*Driver
-	sim *simulator.Host
+	sim    *simulator.Host
+	faults *faults
 }
 
 func (s stubborn) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
@@ -58,6 +61,18 @@ func (s stubborn) Create(ctx context.Context, spec *driver.InstanceSpec) (*drive
 		s.sim.SetGuest(namePrefix+spec.InstanceID, simulator.Deaf)
 	}
 	return s.Driver.Create(ctx, spec)
+}
+
+// Snapshot adds the operator who deletes a checkpoint whose answer was lost, which the driver must not do.
+func (s stubborn) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
+	err := s.Driver.Snapshot(ctx, req)
+	if s.faults == nil || !s.faults.lostCheckpoint.Swap(false) {
+		return err
+	}
+	ctx = context.Background() // without faults
+	return cmp.Or(s.with(ctx, req.InstanceRef, method{name: "operator"}, func(g *guest) error {
+		return cmp.Or(g.claimCheckpoint(ctx), g.withoutCheckpoints(ctx))
+	}), err)
 }
 
 func TestConformance(t *testing.T) {
@@ -104,6 +119,8 @@ type faults struct {
 	kind simulator.FaultKind
 	at   int
 
+	lostCheckpoint atomic.Bool
+
 	mu      sync.Mutex
 	calls   map[any]int    // by call of the driver; negative for a repetition
 	spared  map[string]int // repetitions to come, by method of the driver
@@ -144,6 +161,9 @@ func with[T any](ctx context.Context, w faultyWMI, method string, call func() (T
 		return none, &wmi.Error{Code: wmi.Unreachable, Text: "injected failure"}
 	case simulator.AnswerLost:
 		_, _ = call()
+		if method == "CreateSnapshot" {
+			w.faults.lostCheckpoint.Store(true)
+		}
 		return none, &wmi.Error{Code: wmi.CallFailed, Text: "injected loss"}
 	case simulator.JobFails:
 		if method != "" {

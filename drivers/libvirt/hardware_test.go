@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -59,9 +60,15 @@ func (w *workbench) plan(t *testing.T, request string) *domain.Plan {
 	require.NoError(t, w.owner.take(dir))
 	plan := domaintest.Plan(t, request, w.platform, dir)
 	plan.Spec.InstanceID, plan.Name = uuid.NewString(), filepath.Base(dir)
-	for _, disk := range plan.Disks {
+	for i, disk := range plan.Disks {
 		require.NoError(t, os.WriteFile(disk.Path, nil, 0o600))
 		require.NoError(t, os.Truncate(disk.Path, 1<<20))
+		if disk.Secret != "" && *startAll {
+			plan.Disks[i].Secret, plan.Spec.Key = domain.DiskSecret(plan.Spec.InstanceID), []byte("key")
+			out, err := exec.Command("qemu-img", "create", "--object", "secret,id=s,data=key", "-f", "qcow2", "-o",
+				"encrypt.format=luks,encrypt.key-secret=s,encrypt.iter-time=10", disk.Path, "1M").CombinedOutput()
+			require.NoError(t, err, "%s", out)
+		}
 		require.NoError(t, w.owner.take(disk.Path))
 	}
 	if plan.Kernel != "" {
@@ -77,6 +84,12 @@ func (w *workbench) define(t *testing.T, plan *domain.Plan) golibvirt.Domain {
 	require.NoError(t, err)
 	text, err := built.Marshal()
 	require.NoError(t, err)
+	for _, secret := range domain.KeySecrets(plan.Spec) {
+		defined, err := w.session.SecretDefineXML(secret.XML, 0)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, w.session.SecretUndefine(defined)) })
+		require.NoError(t, w.session.SecretSetValue(defined, secret.Value, 0))
+	}
 	handle, err := w.session.DomainDefineXMLFlags(text, golibvirt.DomainDefineValidate)
 	require.NoError(t, err)
 	t.Cleanup(func() {

@@ -84,7 +84,7 @@ func (h *host) chooseVirtType(ctx context.Context, f *facts) error {
 	return ctx.Err()
 }
 
-// checkArchitecture returns the check kvm of a machine that is not x86-64, and false on one that is.
+// checkArchitecture returns a failed check if the host is not x86-64, where KVM cannot run the guests.
 func (h *host) checkArchitecture() (driver.HostCheck, bool) {
 	if h.arch == "amd64" {
 		return driver.HostCheck{}, false

@@ -33,6 +33,7 @@ func (s *Server) registerRPC() {
 	handleHost(s, "Host.Reconcile", s.hostReconcile)
 	rpc.HandleStream(s.rpc, "Host.Watch", rpc.AnyAgent, s.whileCurrent(s.hostWatch))
 	handleHost(s, "Guest.Get", s.guestGet)
+	handleHost(s, "Guest.Program", s.guestProgram)
 	handleHost(s, "Guest.SetPassword", s.guestSetPassword)
 	handleHost(s, "Guest.SetResult", s.guestSetResult)
 	handleHost(s, "Guest.Health", s.guestHealth)

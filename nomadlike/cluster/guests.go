@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -42,11 +43,39 @@ func (s *Server) guestGet(ctx context.Context, req *instances.GuestRequest) (*gu
 	}
 	g := guestdata.Of(ins, guestdata.Interfaces(r, ins.ID))
 	g.AddVolumes(r)
+	g.AddRunner(r, ins)
 	g.AddCRL(r, ins.ProjectID)
 	g.AddAgentBuild(r, ins)
 	g.AddEC2(r, ins, s.cfg.AWSRegion)
 	g.Domain = guestdata.DefaultDomain
 	return g, nil
+}
+
+// guestProgram is Guest.Program. A host asks only for a runner that has shown its token, so the slot of a run
+// learns from this call that its guest has one.
+func (s *Server) guestProgram(ctx context.Context, req *instances.GuestRequest) (*guestdata.Program, error) {
+	r, err := s.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ins, err := guestOn(r, req.HostSession, req.InstanceID)
+	if err != nil {
+		return nil, err
+	}
+	p, err := guestdata.ProgramOf(r, ins)
+	if err != nil {
+		return nil, err
+	}
+	slot := jobs.SlotOf(r, ins.ID)
+	if slot.Run == 0 || slot.Health.Verdict != networks.Unchecked {
+		return p, nil
+	}
+	if ins.HostID != req.HostID { // the report would be ignored
+		return nil, structs.Errorf(structs.KindConflict, "the instance is moving")
+	}
+	_, err = s.guestHealth(ctx, &commands.HealthRequest{HostID: req.HostID, Epoch: req.Epoch,
+		Reports: []commands.HealthReport{{InstanceID: ins.ID, Boot: slot.Health.Boot}}})
+	return p, err
 }
 
 // guestSetPassword is Guest.SetPassword.

@@ -33,6 +33,7 @@ func (s *Server) authorizeHosts() {
 	allowHost(s, "Host.Watch", func(r *instances.HostWatchRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Blob.Fetched", func(r *blobstream.BlobFetchedRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.Get", func(r *instances.GuestRequest) structs.HostID { return r.HostID })
+	allowHost(s, "Guest.Program", func(r *instances.GuestRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.SetPassword", func(r *instances.GuestPasswordRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.SetResult", func(r *instances.GuestResultRequest) structs.HostID { return r.HostID })
 	allowHost(s, "Guest.Health", func(r *commands.HealthRequest) structs.HostID { return r.HostID })

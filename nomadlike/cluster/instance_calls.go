@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
 
 // guestCallTimeout limits calls to a host while a user is waiting for the response.
@@ -30,6 +31,12 @@ func (s *Server) ConsoleOutput(ctx context.Context, ins *instances.Instance, lin
 		return nil, err
 	}
 	return r.Output, nil
+}
+
+// CommandOutput returns the output of a job's command from the instance's host.
+func (s *Server) CommandOutput(ctx context.Context, ins *instances.Instance, offset int64) (*jobs.Output, error) {
+	return callHostOf[jobs.Output](ctx, s, ins, "Client.CommandOutput",
+		&jobs.OutputRequest{HostID: ins.HostID, InstanceID: ins.ID, Offset: offset})
 }
 
 // Diagnostics returns the guest's diagnostics from the instance's host.

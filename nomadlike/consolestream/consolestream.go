@@ -18,6 +18,9 @@ import (
 // Method is the name of the client's stream method.
 const Method = "Client.Console"
 
+// SSH is the kind of a stream to port 22 of a guest.
+const SSH = "ssh"
+
 // openTimeout limits the time until the client has connected to the console.
 const openTimeout = 20 * time.Second
 
@@ -25,10 +28,13 @@ const openTimeout = 20 * time.Second
 type Request struct {
 	HostID     structs.HostID     `codec:"h"`
 	InstanceID structs.InstanceID `codec:"i"`
-	Kind       string             `codec:"k"` // vnc, spice or serial
+	Kind       string             `codec:"k"` // vnc, spice, serial or SSH
 	// MaxSessions limits the streams of the instance. The client counts them, because it sees those
 	// of all servers.
 	MaxSessions int `codec:"max"`
+	// NetworkID and Address are those of the guest's own port, for SSH.
+	NetworkID structs.NetworkID `codec:"n,omitempty"`
+	Address   string            `codec:"a,omitempty"`
 }
 
 // chunk is every other value. The client's first one is empty, and confirms the connection.

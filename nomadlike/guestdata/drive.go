@@ -3,7 +3,7 @@ package guestdata
 // Drive returns the files of the config drive. It has all OpenStack versions but only one of
 // EC2, as Nova's default. The guest's own password page is a service, so it is not on the drive.
 func (g *Guest) Drive() []File {
-	var files []File
+	files := g.runnerFiles()
 	for _, version := range []string{driveEC2, latest} {
 		directory := "ec2/" + version + "/"
 		files = append(files, File{directory + "meta-data.json", encode(g.ec2MetaData(driveEC2))})

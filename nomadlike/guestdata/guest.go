@@ -60,6 +60,9 @@ type Guest struct {
 	DynamicVendorData map[string]json.RawMessage
 	// AgentBuild says where the guest gets its agent; empty if no build fits.
 	AgentBuild json.RawMessage `codec:",omitempty"`
+	// Runner says that the guest has one. The host adds RunnerToken, which is only on the config drive.
+	Runner      bool   `codec:",omitempty"`
+	RunnerToken string `codec:"-"`
 }
 
 // Key is the keypair that the guest's user chose.

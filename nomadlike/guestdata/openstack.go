@@ -110,7 +110,7 @@ func (g *Guest) openStackFile(version, name, adminPassword string) *Page {
 	case networkData:
 		return &Page{ContentType: typeText, Body: encode(g.networkData())} // Nova's type, too
 	case vendorData:
-		return &Page{ContentType: typeJSON, Body: encode(orEmpty(g.VendorData))}
+		return &Page{ContentType: typeJSON, Body: encode(g.vendorData())}
 	case vendorData2:
 		return &Page{ContentType: typeJSON, Body: encode(g.vendorData2())}
 	}

@@ -36,7 +36,7 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 		q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
 		return false
 	}
-	if q.JobNeeds != "" && h.host.Format < fsm.FormatJobs {
+	if h.host.Format < q.JobFormat {
 		return false
 	}
 	if q.Blackhole && h.host.Format < fsm.FormatOwners {
@@ -97,7 +97,7 @@ func (networkFilter) why(q *query, h *candidate) string {
 	if q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
 		return TooOld + q.Restriction
 	}
-	if q.JobNeeds != "" && h.host.Format < fsm.FormatJobs {
+	if h.host.Format < q.JobFormat {
 		return TooOld + q.JobNeeds
 	}
 	if q.Blackhole && h.host.Format < fsm.FormatOwners {

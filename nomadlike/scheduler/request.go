@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -36,12 +37,13 @@ type Request struct {
 	Hints        []byte           // scheduler hints as a JSON object; empty if there are none
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
-	Services     string   // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
-	EC2          bool     // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
-	Blackhole    bool     // networks.HasBlackhole of one of the networks
-	Restriction  string   // networks.Restriction of one of the ports, or ""
-	JobNeeds     string   // jobs.Group.NeedsOfHost of its slot, or ""
-	Stores       []string // of the instance's volumes; "" is any store
+	Services     string     // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
+	EC2          bool       // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
+	Blackhole    bool       // networks.HasBlackhole of one of the networks
+	Restriction  string     // networks.Restriction of one of the ports, or ""
+	JobNeeds     string     // jobs.Group.NeedsOfHost of its slot, or ""
+	JobFormat    fsm.Format // jobs.Group.HostFormat
+	Stores       []string   // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
 	HardwareError error
@@ -94,7 +96,8 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 		req.Shun = req.Slot.Avoid
 	}
 	if req.Slot != nil {
-		req.JobNeeds = req.Slot.Spec(r).NeedsOfHost()
+		g := req.Slot.Spec(r)
+		req.JobNeeds, req.JobFormat = g.NeedsOfHost(), g.HostFormat()
 	}
 	req.Services = servicesOf(r, &req)
 	for _, p := range networks.DevicePorts(r, string(ins.ID)) {

@@ -58,6 +58,7 @@ type GuestContent struct {
 	Hints       string          `codec:"h"`
 	ConfigDrive bool            `codec:"cd,omitempty"`
 	RootGiB     int64           `codec:"root,omitempty"`
+	Runner      bool            `codec:"runner,omitempty" since:"16,drop"`
 }
 
 // Arrival is a guest for whose live migration a host has been prepared.

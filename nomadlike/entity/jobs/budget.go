@@ -17,7 +17,12 @@ type Change struct {
 	Task  Task              `codec:"t,omitempty"`
 	Trial bool              `codec:"trial,omitempty"`
 	Wish  Wish              `codec:"w,omitempty"` // that it fulfils
+	// Reloads says that the guest gets another program, and is out of service until it runs that.
+	Reloads bool `codec:"rl,omitempty" since:"16"`
 }
+
+// Disrupts reports whether the change takes its slot out of service, and so needs room in the budget.
+func (c *Change) Disrupts() bool { return c.Task >= TaskMove || c.Reloads }
 
 // AdvanceRequest has the leader's decisions about the groups of a service. It has no effect unless the job
 // and its deployment still have these ModifyIndexes.
@@ -46,7 +51,7 @@ var Advance = fsm.Register(383, "job-advance", func(tx *state.Txn, r *AdvanceReq
 			GetVersion(tx, s.Key, c.Slot.Version).Group(s.Group) == nil {
 			continue
 		}
-		if c.Task < TaskMove || b.Take(s) {
+		if !c.Disrupts() || b.Take(s) {
 			s.change(tx, func(s *Slot) { c.apply(tx, s) })
 		}
 	}
@@ -91,6 +96,9 @@ func (c *Change) apply(tx *state.Txn, s *Slot) {
 	if c.Task >= TaskMove {
 		s.Linger = s.lingers()
 		s.State, s.Reason, s.Guest = SlotChanging, "", GuestOff
+	} else if c.Reloads && s.Guest != GuestOff {
+		s.State, s.Reason = SlotStarting, ""
+		s.Guest = GuestRunning
 	}
 	if c.Task >= TaskUpdate {
 		s.Restarts, s.Repairs = 0, 0

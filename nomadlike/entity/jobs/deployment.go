@@ -127,7 +127,7 @@ func decide(tx *state.Txn, old *Job, v *Verdict, now structs.Time) {
 	j.UpdatedAt = now
 	switch {
 	case reverts:
-		again := &Version{Spec: stable.Spec, Source: stable.Source, CopyOf: stable.Number}
+		again := stable.Copy()
 		j.Counts, j.CheckIndex = CountsAfter(tx, &j, again), max(j.CheckIndex+1, tx.Index())
 		addVersion(tx, &j, again)
 		next := *CurrentDeployment(tx, &j)

@@ -83,6 +83,8 @@ type Job struct {
 	LastLaunch structs.Time `codec:"launch,omitempty"`
 	// Rollout is set if a rollout has made the last submission.
 	Rollout *RolloutMark `codec:"ro,omitempty" since:"14"`
+	// Salt keeps readers from guessing the values behind the hashes of its programs. It is set with the first.
+	Salt string `codec:"salt,omitempty" since:"16"`
 }
 
 // DeletesVolumes reports whether the volumes of the job's slots are to be deleted.
@@ -120,6 +122,8 @@ type PutRequest struct {
 	Submit bool `codec:"sub,omitempty"`
 	// Drifted has the slots that are to be corrected.
 	Drifted []instances.SlotRef `codec:"drift,omitempty"`
+	// Text replaces that of the present version, for a file that differs only in comments or marks.
+	Text *Text `codec:"text,omitempty" since:"16,drop"`
 }
 
 // JobPut writes a job, adds the slots that it lacks, and retires those that it has too many.
@@ -133,6 +137,11 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	}
 	old = cmp.Or(old, &Job{CreatedAt: j.UpdatedAt})
 	j.Version, j.CreatedAt, j.LastRun, j.LastLaunch = old.Version, old.CreatedAt, old.LastRun, old.LastLaunch
+	if r.Text != nil && r.Version == nil {
+		v := *CurrentVersion(tx, j)
+		v.Text = r.Text
+		versionTable.Put(tx, &v)
+	}
 	for _, ref := range r.Drifted {
 		if s := GetSlot(tx, j.Key, ref); s != nil && (s.Wish == NoWish || s.wishIsRefused(tx)) {
 			s.change(tx, func(s *Slot) { s.Wish = WishCorrection })
@@ -191,6 +200,9 @@ func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 	if r.Version != nil && old != nil && r.Version.Batch != CurrentVersion(tx, old).Batch {
 		return structs.Errorf(structs.KindInternal, "the type of a job cannot change")
 	}
+	if err := checkVersion(tx, j.Key, r.Version); err != nil {
+		return err
+	}
 	left := MaxSlots
 	for _, c := range j.Counts {
 		if c.Slots < 0 || c.Slots > left || c.Extra < 0 || c.Extra > maxExtra || c.Target() < 0 {
@@ -198,6 +210,24 @@ func checkPut(tx *state.Txn, old *Job, r *PutRequest) error {
 				"most %d slots)", c.Slots, c.Group, left, MaxSlots)
 		}
 		left -= c.Slots
+	}
+	return nil
+}
+
+// checkVersion refuses a version that another request has made impossible. v may be nil.
+func checkVersion(r state.Reader, k Key, v *Version) error {
+	if v == nil || !keepsGuests(r) {
+		return nil
+	}
+	for _, f := range v.SecretFiles() {
+		if _, err := f.Read(r, k.ProjectID); err != nil {
+			return err
+		}
+	}
+	for _, g := range v.Groups {
+		if err := CheckSlotNames(r, k, v, g.Name); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -216,7 +246,7 @@ func tidy(tx *state.Txn, j *Job, now structs.Time) {
 
 func init() { identities.OnProjectDelete(dropProject) }
 
-// dropProject removes the jobs of a deleted project. Their instances stay, as all others do.
+// dropProject removes the jobs and secrets of a deleted project. Their instances stay, as all others do.
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	for j := range OfProject(tx, id) {
 		for s := range Slots(tx, j.Key) {
@@ -225,6 +255,7 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 		}
 		deleteJob(tx, j.Key)
 	}
+	deleteSecrets(tx, string(id))
 	for r := range rolloutTable.Scan(tx, "id", string(id)) {
 		rolloutTable.Delete(tx, string(id), r.Job)
 	}

@@ -197,6 +197,7 @@ func finishRuns(tx *state.Txn, k Key, now structs.Time) {
 				slotTable.Delete(tx, s.id()...)
 			}
 			runTable.Delete(tx, k.numbered(run.Number)...)
+			deleteLogs(tx, append(k.numbered(run.Version), state.Ascending(int64(run.Number)))...)
 			if run.IdempotencyKey != "" && keepsGuests(tx) {
 				dispatchTable.Put(tx, &dispatch{Run: run})
 			}

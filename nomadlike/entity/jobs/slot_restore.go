@@ -43,8 +43,12 @@ func (t *Template) Content(userData []byte) instances.GuestContent {
 		sum := sha256.Sum256(data)
 		return hex.EncodeToString(sum[:16])
 	}
+	key := t.KeyName + "\n" + t.PublicKey
+	if t.Runner { // which changes the key in place
+		key = ""
+	}
 	return instances.GuestContent{ImageID: t.ImageID, UserData: hash(userData), ConfigDrive: t.ConfigDrive,
-		RootGiB: t.RootGiB, Key: hash([]byte(t.KeyName + "\n" + t.PublicKey)),
+		RootGiB: t.RootGiB, Key: hash([]byte(key)), Runner: t.Runner,
 		Hints: hash(fmt.Appendf(nil, "%q", t.Hints))} // fmt sorts maps
 }
 
@@ -136,6 +140,9 @@ func Adopt(tx *state.Txn, s *Slot, id structs.InstanceID) error {
 		s.Status, s.Health = Status{State: SlotStarting}, Health{Boot: s.Health.Boot + 1}
 		s.Wish, s.Leave = NoWish, ""
 		s.Found, s.ExitCode = nil, nil
+		if s.Run > 0 && s.Spec(tx).Program != nil { // its runner has reported before the restore
+			s.Health.Verdict = networks.Passing
+		}
 	})
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -13,7 +14,7 @@ import (
 // keptVersions is how many of the newest versions a job keeps, beside those in use.
 const keptVersions = 10
 
-// Version is a submitted file with its names resolved. It never changes.
+// Version is a submitted file with its names resolved. Only its Text changes.
 type Version struct {
 	structs.Meta
 	Key
@@ -24,6 +25,20 @@ type Version struct {
 	CopyOf    uint64         `codec:"of,omitempty"` // the version that a revert went back to
 	UserID    structs.UserID `codec:"u,omitempty"`
 	CreatedAt structs.Time   `codec:"created,omitempty"`
+	Text      *Text          `codec:"text,omitempty" since:"16,drop"` // nil if the submission had none
+}
+
+// Text is the file of a version as its user wrote it. See api.JobSource.
+type Text struct {
+	Text      string            `codec:"t,omitempty"`
+	Variables map[string]string `codec:"v,omitempty"`
+	Omitted   []string          `codec:"o,omitempty"`
+	Sensitive []string          `codec:"s,omitempty"`
+}
+
+// Copy returns the version that a revert to v submits.
+func (v *Version) Copy() *Version {
+	return &Version{Spec: v.Spec, Source: v.Source, Text: v.Text, CopyOf: v.Number}
 }
 
 // Spec is what a version describes. Empty maps and lists are nil, so that specs can be compared.
@@ -65,17 +80,32 @@ type Group struct {
 	Update    Update           `codec:"u"`
 	Repair    Repair           `codec:"r"`
 	Batch     Batch            `codec:"batch"`
+	// Program is set if Template.Runner is. In a service, the first check is then that of the runner.
+	Program *Program `codec:"prog,omitempty" since:"16" json:",omitempty"`
 }
 
 // NeedsOfHost returns what the group needs of a host beyond running its guests, or "".
 func (g *Group) NeedsOfHost() string {
 	switch {
+	case g.Program != nil:
+		return "the commands and files of jobs"
 	case len(g.Checks) > 0:
 		return "the checks of jobs"
 	case g.Batch.RequireResult:
 		return "the results of batch jobs"
 	}
 	return ""
+}
+
+// HostFormat returns the oldest log format whose agents have what NeedsOfHost names, or 0.
+func (g *Group) HostFormat() fsm.Format {
+	switch {
+	case g.Program != nil:
+		return fsm.FormatOwners
+	case g.NeedsOfHost() != "":
+		return fsm.FormatJobs
+	}
+	return 0
 }
 
 // Template describes the instance of a slot.
@@ -90,6 +120,9 @@ type Template struct {
 	Tags        []string          `codec:"tags,omitempty"` // sorted
 	ConfigDrive bool              `codec:"cd,omitempty"`
 	RootGiB     int64             `codec:"root,omitempty"` // of a root volume; 0 is a local disk
+
+	// Runner says that its guest has one.
+	Runner bool `codec:"runner,omitempty" since:"16" json:",omitempty"`
 }
 
 // Network describes a port of a slot.
@@ -271,4 +304,8 @@ func addVersion(tx *state.Txn, j *Job, v *Version) {
 func deleteVersion(tx *state.Txn, v *Version) {
 	versionTable.Delete(tx, v.numbered(v.Number)...)
 	deploymentTable.Delete(tx, v.numbered(v.Number)...)
+	deleteLogs(tx, v.numbered(v.Number)...)
+	if len(v.SecretFiles()) > 0 {
+		pruneSecrets(tx, v.ProjectID)
+	}
 }

@@ -46,6 +46,8 @@ type Check struct {
 	Interval time.Duration `codec:"i"`
 	Timeout  time.Duration `codec:"t"`
 	Failures int           `codec:"f"` // in a row, from which it fails
+	// Program, in place of a port, is the digest of what the guest's runner must report as running.
+	Program string `codec:"prog,omitempty" since:"16" json:",omitempty"`
 }
 
 // Verdict is the result of all checks of a port.

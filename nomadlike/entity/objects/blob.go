@@ -155,6 +155,12 @@ func release(tx *state.Txn, pieces ...Piece) {
 	}
 }
 
+// AddBlob records a new blob that belongs to no object, and counts in no quota of S3.
+func AddBlob(tx *state.Txn, p Piece) error { return refer(tx, true, p) }
+
+// ReleaseBlob undoes AddBlob.
+func ReleaseBlob(tx *state.Txn, p Piece) { release(tx, p) }
+
 // SessionOpen adds a session. Its id must be new.
 var SessionOpen = fsm.RegisterOnce(540, "object-session-open", func(tx *state.Txn, s *Session) (fsm.None, error) {
 	if !NewBlobID(s.ID, 0).Valid() || sessionTable.Get(tx, s.ID) != nil {

@@ -45,7 +45,11 @@ var statuses = map[structs.Kind]int{
 func (t *Tree) Serve(w http.ResponseWriter, r *http.Request, find Finder) error {
 	ctx, cancel := context.WithTimeout(r.Context(), Timeout)
 	defer cancel()
-	err := t.answer(ctx, w, r, find)
+	return Refuse(w, t.answer(ctx, w, r, find))
+}
+
+// Refuse answers with an error as Serve does, unless it is nil.
+func Refuse(w http.ResponseWriter, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -118,6 +122,9 @@ const resultPath, maxResult = "/kilonova/result", 16
 func (t *Tree) setResult(ctx context.Context, guest *guestdata.Guest, r *http.Request) error {
 	if r.Method != http.MethodPost {
 		return structs.Errorf(structs.KindInvalid, "only POST is supported")
+	}
+	if guest.Runner { // any user of the guest can send this request
+		return structs.Errorf(structs.KindForbidden, "the result of this instance is the exit code of its command")
 	}
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxResult+1))
 	if err != nil {

@@ -14,6 +14,9 @@ func trackBoot(tx *state.Txn, op *instances.Operation) {
 	if Boots(op) {
 		jobs.Booting(tx, op.InstanceID)
 	}
+	if op.Kind == instances.OpRebuild || op.Kind == instances.OpEvacuate {
+		jobs.LoseDisk(tx, op.InstanceID)
+	}
 	if op.Kind == instances.OpRebuild || (op.Kind == instances.OpEvacuate && op.Status == instances.OpSucceeded) {
 		jobs.SetFound(tx, op.InstanceID, nil)
 	}

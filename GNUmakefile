@@ -196,6 +196,7 @@ lint-go: vet lint-rules
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 		[ -z "$$unformatted" ] || { echo "gofmt -w these:"; echo "$$unformatted"; exit 1; }
 	@for script in $$(git ls-files --cached --others --exclude-standard scripts .ci | xargs grep -l '^#!/bin/bash'); do bash -n "$$script"; done
+	shellcheck nomadlike/guestdata/runner.sh
 	GOGC=200 go run $(STATICCHECK) -tags e2e ./...
 
 .PHONY: vet

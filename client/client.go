@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
 	"github.com/kilonova-cloud/kilonova/client/console"
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
+	"github.com/kilonova-cloud/kilonova/client/program"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -55,6 +56,8 @@ type Config struct {
 	ConfigDrives      string
 	ConfigDriveFormat configdrive.Format    // "" is ISO 9660
 	VendorData        *guesthttp.VendorData // for config drives; may be nil
+	// Outputs is the directory for the output of jobs' commands. It is set with ConfigDrives.
+	Outputs string
 	// VeNCrypt, if set, is required of VNC consoles on TCP ports. See console.Dialer.
 	VeNCrypt func() (*tls.Config, error)
 	// SecretKey decrypts the passwords in operations.
@@ -160,6 +163,7 @@ func newClient(cfg Config, session string) *Client {
 // Start, the host registers with the first fingerprint.
 func (c *Client) AddHost(cfg HostConfig, open func(h *Host) driver.Driver) *Host {
 	h := newHost(c, cfg)
+	h.programs = program.New(h, c.cfg.Outputs, c.logger)
 	h.setDriver(open(h))
 	c.mu.Lock()
 	c.hosts[cfg.ID] = h

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -23,6 +24,7 @@ const (
 	offerSuffix  = ".offer"  // has the id of the migration that may fetch the drive
 	fetchSuffix  = ".fetch"  // directory of a drive that is being received
 	rescueSuffix = ".rescue" // the drive of a rescue system
+	tokenSuffix  = ".token"  // has the token of the guest's runner, which so outlasts a restore of the cluster
 )
 
 func (d configDrives) path(id structs.InstanceID) string {
@@ -53,6 +55,7 @@ func (d configDrives) write(ctx context.Context, path string, ins *instances.Ins
 	password string) (string, error) {
 	h := d.h
 	h.guests.forget(ins.ID) // the drive must have the newest data
+	h.programs.Forget(ins.ID)
 	data, err := h.Guest(ctx, ins.ID)
 	if err != nil {
 		return "", err
@@ -71,8 +74,23 @@ func (d configDrives) write(ctx context.Context, path string, ins *instances.Ins
 	if err := os.MkdirAll(h.c.cfg.ConfigDrives, 0o711); err != nil {
 		return "", err
 	}
+	if g.Runner {
+		if g.RunnerToken, err = d.ensureToken(ins.ID); err != nil {
+			return "", err
+		}
+	}
 	format := cmp.Or(h.c.cfg.ConfigDriveFormat, configdrive.ISO9660)
 	return path, configdrive.Write(path, format, g.Drive(), ins.CreatedAt.Time())
+}
+
+// ensureToken returns the token of an instance's runner, which it makes if there is none.
+func (d configDrives) ensureToken(id structs.InstanceID) (string, error) {
+	token, err := d.h.RunnerToken(id)
+	if token != "" || err != nil {
+		return token, err
+	}
+	token = rand.Text()
+	return token, atomicfile.Write(d.path(id)+tokenSuffix, []byte(token), 0o600)
 }
 
 // Offer implements runner.ConfigDrives.
@@ -90,6 +108,9 @@ func (d configDrives) offered(req instances.DisksRequest) ([]string, error) {
 	if m, _ := os.ReadFile(path + offerSuffix); len(m) == 0 || string(m) != string(req.MigrationID) {
 		return nil, structs.Errorf(structs.KindNotFound, "no config drive is offered for migration %s", req.MigrationID)
 	}
+	if _, err := os.Stat(path + tokenSuffix); err == nil {
+		return []string{path, path + tokenSuffix}, nil
+	}
 	return []string{path}, nil
 }
 
@@ -105,6 +126,11 @@ func (d configDrives) Fetch(ctx context.Context, addr string, req instances.Disk
 	if err := d.h.c.fetchDisks(ctx, addr, req, dir); err != nil {
 		return err
 	}
+	d.h.programs.Forget(req.InstanceID)
+	err := atomicfile.Rename(filepath.Join(dir, filepath.Base(path))+tokenSuffix, path+tokenSuffix)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
 	return atomicfile.Rename(filepath.Join(dir, filepath.Base(path)), path)
 }
 
@@ -118,5 +144,6 @@ func (d configDrives) Remove(id structs.InstanceID) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return errors.Join(os.RemoveAll(path+offerSuffix), os.RemoveAll(path+fetchSuffix), d.RemoveRescue(id))
+	return errors.Join(os.RemoveAll(path+offerSuffix), os.RemoveAll(path+fetchSuffix), d.RemoveRescue(id),
+		os.RemoveAll(path+tokenSuffix), d.h.programs.Remove(id))
 }

@@ -20,9 +20,20 @@ func (h *Host) newChecker(epoch uint64, probe health.Probe) *health.Checker {
 	})
 }
 
+// check is the health.Probe of real guests.
+func (h *Host) check(ctx context.Context, t health.Target, c networks.Check) (failure string, err error) {
+	if c.Program != "" {
+		return h.programs.Probe(ctx, t, c)
+	}
+	return health.Connect(h.network.Dial)(ctx, t, c)
+}
+
 // fakeCheck is the health.Probe of hosts whose guests have no network. It asks a server each time, because
 // no stream has the changes of metadata.
-func (h *Host) fakeCheck(ctx context.Context, t health.Target, _ networks.Check) (failure string, err error) {
+func (h *Host) fakeCheck(ctx context.Context, t health.Target, c networks.Check) (failure string, err error) {
+	if c.Program != "" { // a simulated command runs
+		return "", nil
+	}
 	guest, err := h.fetchGuest(ctx, t.InstanceID)
 	if err == nil && guest.Metadata["fake_check"] == "fail" {
 		failure = "its metadata has fake_check=fail"

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/notes"
+	"github.com/kilonova-cloud/kilonova/client/program"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
@@ -44,10 +45,11 @@ type Host struct {
 	followed sync.Map    // the server of each stream, by its name in follow
 	reopen   atomic.Bool // run must open the streams again
 
-	kick    chan struct{} // wakes run
-	compare chan struct{} // wakes reconcileLoop
-	out     outbox
-	guests  guestData
+	kick     chan struct{} // wakes run
+	compare  chan struct{} // wakes reconcileLoop
+	out      outbox
+	guests   guestData
+	programs *program.Service
 
 	mu          sync.Mutex
 	fingerprint *driver.Fingerprint  // nil before the first one

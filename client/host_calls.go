@@ -22,6 +22,7 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.PortWiring", rpc.ServerOnly, c.portWiring)
 	rpc.Handle(c.cfg.RPC, "Client.PingPorts", rpc.ServerOnly, c.pingPorts)
 	rpc.Handle(c.cfg.RPC, "Client.ReplugPorts", rpc.ServerOnly, c.replugPorts)
+	rpc.Handle(c.cfg.RPC, "Client.CommandOutput", rpc.ServerOnly, c.commandOutput)
 	rpc.Handle(c.cfg.RPC, "Client.Diagnostics", rpc.ServerOnly, c.diagnostics)
 	rpc.Handle(c.cfg.RPC, "Client.VolumeTraffic", rpc.ServerOnly, c.volumeTraffic)
 	rpc.Handle(c.cfg.RPC, "Client.ConsoleEndpoint", rpc.ServerOnly, c.consoleEndpoint)

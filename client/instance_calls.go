@@ -3,7 +3,11 @@ package client
 import (
 	"context"
 	"io"
+	"net"
+	"net/netip"
+	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -75,6 +79,9 @@ func (c *Client) serveConsole(ctx context.Context, st rpc.Stream) error {
 		if err != nil {
 			return nil, err
 		}
+		if req.Kind == consolestream.SSH {
+			return c.consoles.OpenWith(req, func() (net.Conn, error) { return h.dialSSH(ctx, req) })
+		}
 		e, err := h.driver.ConsoleEndpoint(ctx, &driver.ConsoleEndpointRequest{
 			InstanceID: string(req.InstanceID), Kind: driver.ConsoleKind(req.Kind)})
 		if err != nil {
@@ -82,6 +89,21 @@ func (c *Client) serveConsole(ctx context.Context, st rpc.Stream) error {
 		}
 		return c.consoles.Open(ctx, req, e)
 	})
+}
+
+// dialSSH connects to a guest's ssh. It returns KindConflict if that does not answer.
+func (h *Host) dialSSH(ctx context.Context, req *consolestream.Request) (net.Conn, error) {
+	address, err := netip.ParseAddr(req.Address)
+	if err != nil || h.network == nil {
+		return nil, structs.Errorf(structs.KindNotSupported, "the host cannot reach the networks of guests")
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	conn, err := h.network.Dial(ctx, req.NetworkID, netip.AddrPortFrom(address, network.SSHPort))
+	if err != nil && !structs.IsKind(err, structs.KindUnavailable) {
+		return nil, structs.Errorf(structs.KindConflict, "connect to ssh: %v", err)
+	}
+	return conn, err
 }
 
 func diagnosticsOf(d *driver.Diagnostics) *instances.Diagnostics {

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/client/health"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -106,7 +105,7 @@ func (h *Host) watchNetworks(ctx context.Context, addr string, epoch uint64) err
 		case <-ctx.Done():
 		}
 	}()
-	checker := h.newChecker(epoch, health.Connect(h.network.Dial))
+	checker := h.newChecker(epoch, h.check)
 	defer checker.Close()
 	apply := h.network.Resume
 	return h.watchViews(ctx, addr, epoch, func(view *networks.HostView, change *networks.HostViewChange) {

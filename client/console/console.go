@@ -35,22 +35,36 @@ type guest struct {
 // the instance has req.MaxSessions sessions.
 func (d *Dialer) Open(ctx context.Context, req *consolestream.Request,
 	e *driver.ConsoleEndpoint) (io.ReadWriteCloser, error) {
+	return d.open(req, func(g *guest) (io.ReadWriteCloser, error) {
+		switch kind := driver.ConsoleKind(req.Kind); {
+		case kind == driver.ConsoleSerial:
+			return g.serial.attach(ctx, e)
+		case kind == driver.ConsoleVNC, kind == driver.ConsoleMKS && e.WebSocketURL != "":
+			return d.dialVNC(ctx, e)
+		case kind == driver.ConsoleSPICE && e.Password == "":
+			return dial(ctx, e)
+		}
+		return nil, structs.Errorf(structs.KindNotSupported,
+			"cannot relay this %s console (want vnc, serial, mks on a WebSocket, or spice without a password)",
+			req.Kind)
+	})
+}
+
+// OpenWith is Open for a connection that no driver offers.
+func (d *Dialer) OpenWith(req *consolestream.Request, connect func() (net.Conn, error)) (io.ReadWriteCloser, error) {
+	return d.open(req, func(*guest) (io.ReadWriteCloser, error) {
+		conn, err := connect()
+		return timedConn{conn}, err
+	})
+}
+
+func (d *Dialer) open(req *consolestream.Request,
+	connect func(*guest) (io.ReadWriteCloser, error)) (io.ReadWriteCloser, error) {
 	g, release, err := d.reserve(req)
 	if err != nil {
 		return nil, err
 	}
-	var conn io.ReadWriteCloser
-	switch kind := driver.ConsoleKind(req.Kind); {
-	case kind == driver.ConsoleSerial:
-		conn, err = g.serial.attach(ctx, e)
-	case kind == driver.ConsoleVNC, kind == driver.ConsoleMKS && e.WebSocketURL != "":
-		conn, err = d.dialVNC(ctx, e)
-	case kind == driver.ConsoleSPICE && e.Password == "":
-		conn, err = dial(ctx, e)
-	default:
-		err = structs.Errorf(structs.KindNotSupported,
-			"cannot relay this %s console (want vnc, serial, mks on a WebSocket, or spice without a password)", kind)
-	}
+	conn, err := connect(g)
 	if err != nil {
 		release()
 		return nil, err

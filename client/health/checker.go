@@ -3,6 +3,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -33,6 +35,7 @@ type Target struct {
 	InstanceID structs.InstanceID
 	NetworkID  structs.NetworkID
 	Address    netip.Addr // invalid if the port has none
+	Boot       uint64     // networks.Member.Boot
 }
 
 // Probe tries a check once, until ctx ends. failure is for the project's users, and "" if the check
@@ -64,6 +67,9 @@ type monitor struct {
 	cancel   context.CancelFunc
 	results  []result // by check
 	reported string   // the failure in the last report
+	// started is closed when the guest runs its program. The other checks wait for that, because the program of
+	// the version before could pass them.
+	started chan struct{}
 }
 
 // result is the state of one check. It is unchecked until it passes, or fails often enough.
@@ -127,9 +133,8 @@ func (c *Checker) update(network structs.NetworkID, removed map[structs.PortID]b
 			continue
 		}
 		delete(removed, p.ID)
-		m, t := c.monitors[p.ID], Target{p.InstanceID, network, addressOf(p, c.services[network])}
-		if m != nil && m.Target == t && m.member.Boot == p.Member.Boot &&
-			slices.Equal(m.member.Checks, p.Member.Checks) {
+		m, t := c.monitors[p.ID], Target{p.InstanceID, network, addressOf(p, c.services[network]), p.Member.Boot}
+		if m != nil && m.Target == t && slices.Equal(m.member.Checks, p.Member.Checks) {
 			m.member = p.Member
 			c.review(m)
 			continue
@@ -171,6 +176,10 @@ func (c *Checker) start(m *monitor) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	m.cancel, c.monitors[m.id] = cancel, m
 	booting := m.member.Verdict != networks.Passing
+	m.started = make(chan struct{})
+	if m.member.Checks[0].Program == "" {
+		close(m.started)
+	}
 	for i, check := range m.member.Checks {
 		c.tasks.Go(func() { c.run(ctx, m, &m.results[i], check, booting) })
 	}
@@ -178,6 +187,12 @@ func (c *Checker) start(m *monitor) {
 
 // run repeats a check until ctx ends.
 func (c *Checker) run(ctx context.Context, m *monitor, r *result, check networks.Check, booting bool) {
+	if booting && check.Program == "" {
+		select {
+		case <-m.started:
+		case <-ctx.Done():
+		}
+	}
 	var pause time.Duration
 	if !booting { // a migrated guest gets time to settle, and an agent that starts spreads its checks
 		limit := min(check.Interval, maxTakeover)
@@ -208,7 +223,12 @@ func (c *Checker) record(m *monitor, r *result, check networks.Check, failure st
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if failure == "" {
+		if check.Program != "" && !r.passed {
+			close(m.started)
+		}
 		*r = result{passed: true}
+	} else if check.Program != "" {
+		r.failure = failure
 	} else if r.failures++; r.failures >= check.Failures {
 		r.failure = "check " + check.Name + ": " + failure
 	}
@@ -220,12 +240,15 @@ func (c *Checker) record(m *monitor, r *result, check networks.Check, failure st
 func (m *monitor) news() (failure string, due bool) {
 	verdict := networks.Passing
 	for _, r := range m.results {
-		if r.failure != "" {
-			return r.failure, m.member.Verdict != networks.Failing || m.reported != r.failure
+		if failure == "" || failure == jobs.RunnerIsSilent { // any other says more, and leads to a repair
+			failure = cmp.Or(r.failure, failure)
 		}
 		if !r.passed {
 			verdict = networks.Unchecked
 		}
+	}
+	if failure != "" {
+		return failure, m.member.Verdict != networks.Failing || m.reported != failure
 	}
 	return "", verdict == networks.Passing && (m.member.Verdict != verdict || m.reported != "")
 }

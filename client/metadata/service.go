@@ -7,6 +7,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -19,11 +20,17 @@ import (
 // VendorData adds the operator's data to that of a guest.
 type VendorData = guesthttp.VendorData
 
+// runnerPrefix begins the paths for the runners of jobs. They have a token of their own, so the options of
+// EC2 do not apply.
+const runnerPrefix = "/kilonova/v1/"
+
 // Config connects a Service to the host.
 type Config struct {
 	// Find returns the guest with an address in a network, or nil if there is none. IPv6 guests may
 	// use their link-local address, which has no zone here. The service does not change the guest.
 	Find func(ctx context.Context, network structs.NetworkID, source netip.Addr) (*guestdata.Guest, error)
+	// ServeRunner answers the requests below runnerPrefix, or returns an error for guesthttp.Refuse.
+	ServeRunner func(w http.ResponseWriter, r *http.Request, source netip.Addr) error
 	// SetPassword stores the encrypted password that a guest reports.
 	SetPassword func(ctx context.Context, id structs.InstanceID, password string) error
 	// SetResult stores the exit code that the guest of a batch job reports.
@@ -73,9 +80,13 @@ func (s *Service) Handler(network structs.NetworkID) http.Handler {
 			http.Error(w, "too many requests", http.StatusTooManyRequests)
 			return
 		}
-		err = tree.Serve(w, r, func(ctx context.Context) (*guestdata.Guest, error) {
-			return s.find(ctx, network, source)
-		})
+		if s.cfg.ServeRunner != nil && strings.HasPrefix(r.URL.Path, runnerPrefix) {
+			err = guesthttp.Refuse(w, s.cfg.ServeRunner(w, r, source))
+		} else {
+			err = tree.Serve(w, r, func(ctx context.Context) (*guestdata.Guest, error) {
+				return s.find(ctx, network, source)
+			})
+		}
 		if err != nil {
 			s.cfg.Log.Error("metadata request failed", "network", network, "source", source, "error", err)
 		}

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
@@ -161,7 +162,7 @@ func egressRules(p *networks.HostPort, n *networks.HostNetwork, stateless bool) 
 		listenerReport2} {
 		rules = append(rules, rule{match: icmpv6(kind), verdict: accept})
 	}
-	for _, port := range checkedPorts(p, n) {
+	for _, port := range dialedPorts(p, n) {
 		if stateless {
 			rules = append(rules, rule{match: match{targetMAC: n.ServiceMAC, protocol: protoTCP, sourcePort: port},
 				verdict: accept})
@@ -190,21 +191,27 @@ func ingressRules(p *networks.HostPort, n *networks.HostNetwork, stateless bool)
 	for _, kind := range kinds {
 		rules = append(rules, rule{match: icmpv6(kind), verdict: accept})
 	}
-	for _, port := range checkedPorts(p, n) { // by device, because a port without security can use any address
+	for _, port := range dialedPorts(p, n) { // by device, because a port without security can use any address
 		rules = append(rules, rule{verdict: accept,
 			match: match{from: deviceName(servicePrefix, n.ID), protocol: protoTCP, ports: &portRange{port, port}}})
 	}
 	return withGroups(rules, p, groupIngress, stateless)
 }
 
-// checkedPorts returns the TCP ports of an instance that its host connects to, from the services of the
-// network.
-func checkedPorts(p *networks.HostPort, n *networks.HostNetwork) (ports []uint16) {
-	if p.Member == nil || n.ServiceMAC == "" {
+// SSHPort is the port to which a host relays the ssh of users.
+const SSHPort = 22
+
+// dialedPorts returns the TCP ports of an instance that its host connects to, from the services of the
+// network: for ssh through the API, and for checks.
+func dialedPorts(p *networks.HostPort, n *networks.HostNetwork) []uint16 {
+	if n.ServiceMAC == "" {
 		return nil
 	}
-	for _, c := range p.Member.Checks {
-		ports = append(ports, uint16(c.Port))
+	ports := []uint16{SSHPort}
+	for _, c := range cmp.Or(p.Member, &networks.Member{}).Checks {
+		if c.Program == "" && c.Port != SSHPort {
+			ports = append(ports, uint16(c.Port))
+		}
 	}
 	return ports
 }

@@ -13,7 +13,7 @@ import (
 // metadataServer returns the HTTP server for the instances of a network.
 func (v *server) metadataServer() *http.Server {
 	s := metadata.New(metadata.Config{Find: v.findGuest, SetPassword: v.cfg.SetPassword, SetResult: v.cfg.SetResult,
-		VendorData: v.cfg.VendorData, Log: v.log})
+		ServeRunner: v.serveRunner, VendorData: v.cfg.VendorData, Log: v.log})
 	return s.Server(v.network.Load().ID)
 }
 
@@ -25,4 +25,13 @@ func (v *server) findGuest(ctx context.Context, _ structs.NetworkID, source neti
 		return nil, nil
 	}
 	return v.cfg.Guest(ctx, port.InstanceID)
+}
+
+// serveRunner passes a request on with the instance of its address, so that a token is good only from there.
+func (v *server) serveRunner(w http.ResponseWriter, r *http.Request, source netip.Addr) error {
+	port := v.network.Load().portAt(source)
+	if port == nil || port.InstanceID == "" || v.cfg.ServeRunner == nil {
+		return structs.Errorf(structs.KindNotFound, "no instance has this address")
+	}
+	return v.cfg.ServeRunner(w, r, port.InstanceID)
 }

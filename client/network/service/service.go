@@ -11,6 +11,7 @@ package service
 
 import (
 	"context"
+	"net/http"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -37,6 +38,8 @@ type Config struct {
 	// SetResult stores the exit code that the instance of a batch job reports.
 	SetResult  func(ctx context.Context, id structs.InstanceID, code uint8) error
 	VendorData *metadata.VendorData // nil if the operator has no vendor data services
+	// ServeRunner answers the runner of a job in an instance; nil has none.
+	ServeRunner func(http.ResponseWriter, *http.Request, structs.InstanceID) error
 	// Resolvers returns the DNS servers for names outside of the networks, each with its port. They
 	// are asked from the network namespace of the process. Default: those in /etc/resolv.conf.
 	Resolvers func() ([]string, error)

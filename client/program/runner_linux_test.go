@@ -1,0 +1,269 @@
+package program
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/client/health"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
+	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// hostile must arrive as it is.
+const hostile = "it's \"$(echo no)\" `x` \\n * Grüße\n\n"
+
+// lab runs the real runner as a process of this machine, with its folders below dir, against a Service.
+type lab struct {
+	t       *testing.T
+	dir     string
+	user    string
+	source  guestdata.ProgramSource
+	service atomic.Pointer[Service]
+	program atomic.Pointer[guestdata.Program]
+	result  atomic.Pointer[uint8]
+	down    atomic.Bool
+}
+
+func (l *lab) RunnerToken(id structs.InstanceID) (string, error) {
+	return "token-of-" + string(id), nil
+}
+
+func (l *lab) GuestProgram(context.Context, structs.InstanceID) (*guestdata.Program, error) {
+	return l.program.Load(), nil
+}
+
+func (l *lab) SetGuestResult(_ context.Context, _ structs.InstanceID, code uint8) error {
+	l.result.Store(&code)
+	return nil
+}
+
+// newLab returns a guest whose only HTTP client is a program.
+func newLab(t *testing.T, client string) *lab {
+	t.Parallel()
+	testtool.Slow(t)
+	testtool.Need(t, client, "setsid")
+	l := &lab{t: t, dir: t.TempDir(), user: strconv.Itoa(os.Getuid())}
+	l.move()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if l.down.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		_ = guesthttp.Refuse(w, l.service.Load().Serve(w, r, "a"))
+	}))
+	t.Cleanup(server.Close)
+	script := guestdata.RunnerScript
+	for old, replacement := range map[string]string{"run=/run/kilonova-runner": "run=" + l.dir,
+		"lib=/var/lib/kilonova-runner": "lib=" + l.path("lib"), "http://169.254.169.254": server.URL,
+		"\tpoweroff\n": ": >$run/off\n", "have curl": fmt.Sprint(client == "curl"),
+		"have wget": fmt.Sprint(client == "wget"), "have tar": fmt.Sprint(client != "python3"),
+		"/run/systemd/system": l.path("no-systemd")} {
+		require.Contains(t, script, old)
+		script = strings.ReplaceAll(script, old, replacement)
+	}
+	for name, text := range map[string]string{"runner": script, "token": "token-of-a\n", "instance": "a\n"} {
+		require.NoError(t, os.WriteFile(l.path(name), []byte(text), 0o600))
+	}
+	t.Cleanup(func() {
+		l.kill("main", "watch", "spool", "command", "child")
+		server.CloseClientConnections()
+	})
+	return l
+}
+
+func (l *lab) path(name string) string { return filepath.Join(l.dir, name) }
+
+func (l *lab) read(name string) string {
+	text, _ := os.ReadFile(l.path(name))
+	return string(text)
+}
+
+// move gives the guest a host that knows nothing of it.
+func (l *lab) move() { l.service.Store(New(l, l.t.TempDir(), hclog.NewNullLogger())) }
+
+func (l *lab) start() {
+	cmd := exec.Command("setsid", "sh", l.path("runner"), "main")
+	require.NoError(l.t, cmd.Start())
+	go cmd.Wait()
+}
+
+// kill ends the process groups of roles.
+func (l *lab) kill(roles ...string) {
+	for _, role := range roles {
+		if pid, err := strconv.Atoi(strings.TrimSpace(l.read(role + ".pid"))); err == nil {
+			_ = syscall.Kill(-pid, syscall.SIGKILL) // it may have ended
+		}
+	}
+}
+
+// set gives the slot a program, whose command is run in the lab's folder.
+func (l *lab) set(run *jobs.Run, command string, files ...jobs.File) {
+	p := &jobs.Program{Command: []string{"sh", "-c", "cd $DIR; " + command, "sh", hostile}, User: l.user,
+		Env: map[string]string{"DIR": l.dir, "value": hostile}}
+	for _, f := range files {
+		f.Path, f.Mode = l.path(f.Path), 0o640
+		f.Owner = cmp.Or(f.Owner, l.user)
+		p.Files = append(p.Files, f)
+	}
+	g := &jobs.Group{Program: p, Checks: []networks.Check{{Program: jobs.Digest(p)}}}
+	l.source.Group, l.source.Run = g, run
+	l.source.Slot = &jobs.Slot{Key: jobs.Key{Job: "j"}, Group: "g"}
+	l.source.Read = func(f *jobs.File) ([]byte, error) { return []byte(f.Content), nil }
+	program, err := l.source.Program()
+	require.NoError(l.t, err)
+	l.program.Store(program)
+}
+
+func (l *lab) output() string {
+	out, err := l.service.Load().Output("a", 0)
+	require.NoError(l.t, err)
+	return string(out.Data)
+}
+
+func (l *lab) await(what string, done func() bool) {
+	l.t.Helper()
+	if !assert.Eventually(l.t, done, 3*time.Minute, 20*time.Millisecond, what) {
+		l.t.Fatalf("the runner has reported %s and written %.2000s", l.read("reported"), l.output())
+	}
+}
+
+// awaitCheck waits for a failure with a text, or for "" for a pass.
+func (l *lab) awaitCheck(want string) {
+	l.t.Helper()
+	l.await("the check says "+want, func() bool {
+		ctx, cancel := context.WithTimeout(l.t.Context(), time.Second)
+		defer cancel()
+		failure, err := l.service.Load().Probe(ctx, health.Target{InstanceID: "a"},
+			networks.Check{Program: l.program.Load().Version})
+		return err == nil && strings.Contains(failure, want) && (want == "") == (failure == "")
+	})
+}
+
+func (l *lab) awaitFile(name string) {
+	l.t.Helper()
+	l.await(name, func() bool { return syscall.Access(l.path(name), 0) == nil })
+}
+
+func TestBatchCommandOutlivesItsRunner(t *testing.T) {
+	t.Parallel()
+	for _, client := range []string{"curl", "wget", "python3"} {
+		t.Run(client, func(t *testing.T) {
+			l := newLab(t, client)
+			l.set(&jobs.Run{Parameters: map[string]string{"a-b": hostile}}, `echo once >>runs
+				until [ -f go ]; do sleep 0.1; done
+				printf '%s\0' "$1" "$value" "$KILONOVA_PARAM_A_B" $KILONOVA_SLOT >/dev/stderr
+				cat "new/$1"; seq 1000000; : >done; exit 3`, jobs.File{Path: "new/" + hostile, Content: hostile})
+			l.start()
+			l.awaitFile("runs")
+			l.kill("main", "watch", "spool")
+			l.down.Store(true)
+			l.start()
+			require.NoError(t, os.WriteFile(l.path("go"), nil, 0o600))
+			l.awaitFile("done")
+			l.kill("main")
+			l.down.Store(false)
+			l.start()
+			l.awaitFile("off")
+			want := []byte(strings.Repeat(hostile+"\x00", 3) + "j-g-0\x00" + hostile)
+			for i := range 1000000 { // more than the rate allows at once
+				want = fmt.Appendln(want, i+1)
+			}
+			require.True(t, string(want)+"kilonova: the command has exited with code 3\n" == l.output(),
+				"%.500q", l.output())
+			require.Equal(t, new(uint8(3)), l.result.Load())
+			require.Equal(t, "once\n", l.read("runs"))
+		})
+	}
+}
+
+func TestInterruptedBatchCommandIsNotRepeated(t *testing.T) {
+	l := newLab(t, "wget")
+	l.set(&jobs.Run{}, "trap 'exit 0' TERM; echo once >>runs; sleep 600")
+	l.start()
+	l.awaitFile("runs")
+	require.NoError(t, exec.Command("sh", l.path("runner"), "stop").Run()) // as in a reboot
+	l.start()
+	l.awaitFile("off")
+	require.Nil(t, l.result.Load())
+	require.Equal(t, "once\n", l.read("runs"))
+	require.Contains(t, l.output(), "was interrupted")
+}
+
+func TestServiceFollowsItsVersions(t *testing.T) {
+	l := newLab(t, "wget")
+	const serve = `trap 'echo stop; exit' TERM; trap 'echo reload $(cat b)' HUP; echo start $(cat a)
+		while :; do sleep 600 & wait; done`
+	a, b := jobs.File{Path: "a", Content: "1"}, jobs.File{Path: "b", Content: "1", OnChange: "kill -HUP $KILONOVA_PID"}
+	deploy := func(want, command string, files ...jobs.File) {
+		t.Helper()
+		l.set(nil, command, files...)
+		l.awaitCheck(want)
+	}
+	require.NoError(t, os.WriteFile(l.path("a"), []byte("of the image"), 0o600))
+	l.source.Made = 2
+	l.set(nil, serve, a, b)
+	l.start()
+	l.awaitCheck("")
+	b.Content = "2"
+	deploy("", serve, a, b)
+	a.Content = "3"
+	deploy("", serve, a)
+	require.NoFileExists(t, l.path("b"))
+	l.move()
+	l.kill("main", "watch")
+	l.start()
+	l.awaitCheck("")
+	l.await("the new host has the log", func() bool {
+		return regexp.MustCompile(`^start 1\nreload 2\nstop\nkilonova: .*\nstart 3\n$`).MatchString(l.output())
+	})
+
+	l.source.Made, l.source.Restored = 1, true
+	deploy("", "the-older-program")
+	require.Equal(t, "3", l.read("a"), "after a restore")
+	l.source.Restored = false
+
+	require.NoError(t, os.Mkdir(l.path("open"), 0o700))
+	require.NoError(t, errors.Join(os.Chmod(l.path("open"), 0o777), os.Symlink("..", l.path("open/link"))))
+	deploy("cannot be written", serve, a, jobs.File{Path: "open/link/c"})
+	require.NoFileExists(t, l.path("c"))
+	deploy("cannot be written", serve, a, jobs.File{Path: "c", Owner: "no-such-user"})
+	deploy("on_change of its file", serve, a, jobs.File{Path: "c", OnChange: "false"})
+	deploy("code 127", "no-such-program")
+	require.Equal(t, "of the image", l.read("a"))
+	l.await("a restart", func() bool { return strings.Count(l.output(), "not found") > 1 })
+	deploy("", "trap '' TERM; sleep 600")
+	deploy("", serve, a)
+	require.Contains(t, l.output(), "code 137")
+}
+
+func TestOnlyTheInstancesOwnTokenIsGood(t *testing.T) {
+	t.Parallel()
+	s := New(&lab{}, t.TempDir(), hclog.NewNullLogger())
+	for _, path := range []string{"/wait", "/program", "/report?offset=0", "/result?code=0"} {
+		for _, token := range []string{"", "token-of-b\n"} {
+			err := s.Serve(httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(token)), "a")
+			require.True(t, structs.IsKind(err, structs.KindForbidden), err)
+		}
+	}
+}

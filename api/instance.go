@@ -46,6 +46,10 @@ type Instance struct {
 	DeviceProperties map[string]string `json:"device_properties,omitempty"`
 	// Simulated is set on a host of the fake driver, where no guest runs. Lists leave it out.
 	Simulated bool `json:"simulated,omitempty"`
+	// Job is the job whose slot has the instance. Lists leave it out.
+	Job string `json:"job,omitempty"`
+	// SSHTunnel says that the caller can reach the guest by /v1/instances/{id}/ssh. Lists leave it out.
+	SSHTunnel bool `json:"ssh_tunnel,omitempty"`
 }
 
 // Fault is the reason for an instance's error state.

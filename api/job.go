@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 )
 
 // The statuses of a job.
@@ -28,7 +29,8 @@ type Job struct {
 	CreatedAt Time   `json:"created_at"`
 	UpdatedAt Time   `json:"updated_at"`
 
-	Type       string         `json:"type,omitempty"` // service or batch
+	UserName   string         `json:"user_name,omitempty"` // with the built-in Identity service
+	Type       string         `json:"type,omitempty"`      // service or batch
 	Status     string         `json:"status,omitempty"`
 	Slots      map[string]int `json:"slots,omitzero"` // how many are in each state, without those of finished runs
 	Groups     []JobGroup     `json:"groups,omitzero"`
@@ -88,7 +90,7 @@ type JobVersion struct {
 	CreatedAt Time    `json:"created_at"`
 	Stable    bool    `json:"stable"`            // its deployment has succeeded
 	CopyOf    uint64  `json:"copy_of,omitempty"` // the version that a revert went back to
-	Spec      JobSpec `json:"spec"`              // with hashes in place of user data
+	Spec      JobSpec `json:"spec"`              // with hashes in place of user data, commands, env and files
 	// Changes are those since the version before, if the job still has it.
 	Changes []JobChange `json:"changes"`
 }
@@ -145,15 +147,10 @@ func (c *Client) JobSlots(ctx context.Context, name string) ([]Slot, error) {
 	return list[Slot](ctx, c, jobPath(name)+"/slots", nil, "slots")
 }
 
-// SlotLog is the end of the console of a slot's guest.
-type SlotLog struct {
-	Output string `json:"output"`
-}
-
-// JobLog returns the console of a slot's guest, or for a slot in a run the end of its last guest's.
-func (c *Client) JobLog(ctx context.Context, name, slot string) (l SlotLog, err error) {
-	err = c.get(ctx, jobPath(name)+"/slots/"+url.PathEscape(slot)+"/log", nil, &l)
-	return l, err
+// JobSource returns the file of a version, or for 0 of the present one. Its text is "" if none was submitted.
+func (c *Client) JobSource(ctx context.Context, name string, version uint64) (s JobSource, err error) {
+	err = c.get(ctx, jobPath(name)+"/source", url.Values{"version": {strconv.FormatUint(version, 10)}}, &s)
+	return s, err
 }
 
 // JobVersions lists the versions that a job keeps, the oldest first.
@@ -180,8 +177,20 @@ func (c *Client) RunJob(ctx context.Context, spec *JobSpec) (Job, error) {
 // RunPlannedJob is RunJob that fails with status 409 unless the JobPlan of the spec would still have the
 // check index. "0" wants that the job does not exist, and "" checks nothing.
 func (c *Client) RunPlannedJob(ctx context.Context, spec *JobSpec, checkIndex string) (j Job, err error) {
-	err = c.putWith(ctx, jobPath(spec.Name), url.Values{"check_index": {checkIndex}}, spec, &j)
+	err = c.putJob(ctx, "", url.Values{"check_index": {checkIndex}}, spec, &j)
 	return j, err
+}
+
+// putJob sends a spec to a path below its job. An older server gets it without its source, unless that hides values.
+func (c *Client) putJob(ctx context.Context, path string, query url.Values, spec *JobSpec, out any) error {
+	err := c.putWith(ctx, jobPath(spec.Name)+path, query, spec, out)
+	unknown := IsStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "'source' was unexpected")
+	if spec.Source == nil || len(spec.Source.Sensitive) > 0 || !unknown {
+		return err
+	}
+	bare := *spec
+	bare.Source = nil
+	return c.putJob(ctx, path, query, &bare, out)
 }
 
 // ScaleRequest sets the number of slots of a group. Group may be "" if the job has only one.

@@ -27,6 +27,8 @@ type JobChange struct {
 	Old       string `json:"old"` // "" if it was not set
 	New       string `json:"new"`
 	Class     string `json:"class"` // none, in-place, resize, rebuild or replace
+	// Diff has the changed lines of a value that Old and New show as hashes, each after "-" or "+". Readers get none.
+	Diff string `json:"diff,omitempty"`
 }
 
 // GroupPlan counts what would happen to the slots of a group.
@@ -51,6 +53,6 @@ type GroupPlan struct {
 
 // PlanJob says what RunJob would do, and changes nothing. Mistakes in the spec are an *InvalidError.
 func (c *Client) PlanJob(ctx context.Context, spec *JobSpec) (p JobPlan, err error) {
-	err = c.put(ctx, jobPath(spec.Name)+"/plan", spec, &p)
+	err = c.putJob(ctx, "/plan", nil, spec, &p)
 	return p, err
 }

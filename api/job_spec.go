@@ -13,6 +13,16 @@ type JobSpec struct {
 	Periodic      *PeriodicSpec      `json:"periodic,omitempty" hcl:"periodic,block"`
 	Parameterized *ParameterizedSpec `json:"parameterized,omitempty" hcl:"parameterized,block"`
 	Groups        []GroupSpec        `json:"groups" hcl:"group,block"`
+	Source        *JobSource         `json:"source,omitempty"`
+}
+
+// JobSource is the file that a JobSpec was made from. The cluster keeps it for members, and does not evaluate it.
+type JobSource struct {
+	Text      string            `json:"text,omitempty"`
+	Variables map[string]string `json:"variables,omitempty"` // as for -var, without the sensitive ones
+	Omitted   []string          `json:"omitted,omitempty"`   // the sensitive ones that do not have their default
+	// Sensitive has the hexadecimal SHA-256 of each text in the spec that plans and history must hide.
+	Sensitive []string `json:"sensitive,omitempty"`
 }
 
 // PeriodicSpec starts runs of a batch job at the times of a cron expression.
@@ -55,6 +65,37 @@ type GroupSpec struct {
 	Update      *UpdateSpec       `json:"update,omitempty" hcl:"update,block"`
 	Repair      *RepairSpec       `json:"repair,omitempty" hcl:"repair,block"`
 	Batch       *BatchSpec        `json:"batch,omitempty" hcl:"batch,block"`
+	Command     Command           `json:"command,omitzero" hcl:"command,optional"`
+	User        string            `json:"user,omitempty" hcl:"user,optional"`
+	Env         map[string]string `json:"env,omitempty" hcl:"env,optional"`
+	Files       []FileSpec        `json:"files,omitempty" hcl:"file,block"`
+}
+
+// Command is a program with its arguments. In JSON it may also be a text for ShellCommand.
+type Command []string
+
+// ShellCommand returns the command that gives a text to the guest's shell.
+func ShellCommand(text string) Command { return Command{"/bin/sh", "-c", text} }
+
+// UnmarshalJSON reads a list or a text.
+func (c *Command) UnmarshalJSON(text []byte) error {
+	if !strings.HasPrefix(string(text), `"`) {
+		return json.Unmarshal(text, (*[]string)(c))
+	}
+	var line string
+	err := json.Unmarshal(text, &line)
+	*c = ShellCommand(line)
+	return err
+}
+
+// FileSpec is a file in each guest of a group. It has either Content or Secret.
+type FileSpec struct {
+	Path     string  `json:"path" hcl:"path,label"`
+	Content  *string `json:"content,omitempty" hcl:"content,optional"`
+	Secret   string  `json:"secret,omitempty" hcl:"secret,optional"`
+	Mode     string  `json:"mode,omitempty" hcl:"mode,optional"` // octal
+	Owner    string  `json:"owner,omitempty" hcl:"owner,optional"`
+	OnChange string  `json:"on_change,omitempty" hcl:"on_change,optional"`
 }
 
 // NetworkSpec gives each slot of a group a port on a network.

@@ -56,7 +56,7 @@ func declaration(spec *ast.TypeSpec, doc *ast.CommentGroup) string {
 	}
 	head := "\n" + docComment("", doc) + "export "
 	switch t := spec.Type.(type) {
-	case *ast.Ident:
+	case *ast.Ident, *ast.ArrayType:
 		return fmt.Sprintf("%stype %s = %s;\n", head, spec.Name, typeScript(t))
 	case *ast.StructType:
 		var fields, extends string

@@ -30,9 +30,17 @@ func TestSSH(t *testing.T) {
 	do(t, "instance run -flavor 1 -image linux a")
 	r := run(t, "instance", "ssh", "a", "--", "-v", "uptime", "-h")
 	require.Equal(t, 7, r.code, r.err)
-	require.Regexp(t, `^-o ConnectionAttempts=120 -o ConnectTimeout=10 -l debian 10\.1\.0\.\d+ -v uptime -h\n$`, r.out)
+	require.Regexp(t, `^-o ConnectionAttempts=120 -o ConnectTimeout=10 -o HostKeyAlias=kilonova-\S+ `+
+		`-o User=debian 10\.1\.0\.\d+ -v uptime -h\n$`, r.out)
 	address := do(t, "floating-ip create -instance a -t {{.address}}")
-	require.Contains(t, run(t, "instance", "ssh", "-user", "root", "a").out, "-l root "+address+"\n")
+	require.Contains(t, run(t, "instance", "ssh", "-user", "root", "a").out, "User=root "+address+"\n")
+	require.Regexp(t, `ProxyCommand=\S+ instance tunnel `, run(t, "instance", "ssh", "-tunnel", "a").out)
+	require.NoError(t, os.Link(filepath.Join(dir, "ssh"), filepath.Join(dir, "scp")))
+	require.Contains(t, run(t, "instance", "cp", "-r", "./x:y", "a:/srv").out, "-r -- ./x:y ["+address+"]:/srv\n")
+	require.Equal(t, ExitUsage, run(t, "instance", "cp", "a:x", "b:y").code)
+	before := run(t, "instance", "ssh", "a").out
+	do(t, "instance rebuild -image linux a")
+	require.NotEqual(t, before, run(t, "instance", "ssh", "a").out, "the alias of its host key")
 	do(t, "instance stop a")
 	require.Contains(t, refused(t, "instance ssh a"), "is SHUTOFF")
 }

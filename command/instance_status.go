@@ -28,6 +28,7 @@ type instanceStatus struct {
 	Explanation *api.Explanation      `json:"explanation"`
 	Hardware    *api.InstanceHardware `json:"hardware,omitempty"`
 	Devices     map[string]string     `json:"device_properties,omitempty"`
+	Job         string                `json:"job,omitempty"`
 }
 
 func runInstanceStatus(ctx context.Context, s *session, args []string) error {
@@ -48,7 +49,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation,
-		native.Hardware, native.DeviceProperties}
+		native.Hardware, native.DeviceProperties, native.Job}
 	status.PowerReason, status.Region = native.PowerReason, connection.regionOf(compute, server.Links)
 	return s.print(status, func(w io.Writer) { status.write(w, connection.namesOfDisks(ctx, &status.instanceView)) })
 }
@@ -81,6 +82,7 @@ func instanceNames(ctx context.Context, client *api.Client) func(id string) stri
 
 func (i *instanceStatus) write(w io.Writer, names map[string]string) {
 	details(w, slices.Concat(i.details(names), [][2]string{{"Partition", i.OnPartition}},
+		pick(i.Job == "", nil, [][2]string{{"Job", i.Job}}),
 		pick(len(i.Devices) == 0, nil, [][2]string{{"Properties", cellText(i.Devices)}}),
 		instanceHardwareLines(i.Hardware)))
 	if o := i.Operation; o != nil {

@@ -35,6 +35,7 @@ func (c *jobFile) readChecked(s *session, path string, offline bool) (*jobfile.F
 	if err != nil {
 		return nil, err
 	}
+	_ = s.mistakes(f.Warnings()) // they are only printed
 	if f.Rollout != nil {
 		return f, s.mistakes(f.Explain(job.ValidateRollout(f.Rollout)))
 	}

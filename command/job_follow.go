@@ -35,7 +35,7 @@ type follower struct {
 	client   *api.Client
 	job      api.Job
 	progress *progressLine
-	states   map[string]string // of the slots
+	states   map[string]string // of the slots, with their versions and reasons
 }
 
 func (f *follower) flags(set *flag.FlagSet) {
@@ -58,7 +58,9 @@ func (f *follower) follow(ctx context.Context, j api.Job, err error) error {
 		f.notef("This changes the job only in region %s. -region chooses another.", f.client.Region())
 	}
 	if !f.detach {
+		version := j.Version
 		err = f.await(ctx, func() (bool, error) {
+			f.reportRevert(ctx, &version)
 			f.reportSlots(ctx)
 			return f.job.Status != api.JobChanging && !deploys(&f.job, "running"), nil
 		})
@@ -92,6 +94,9 @@ func (f *follower) verdict(ctx context.Context, first *api.Job) error {
 		}
 		for _, d := range all {
 			if d.Version == first.Version && (d.Status == "failed" || d.Status == "cancelled") {
+				if d.Status == "failed" {
+					f.notef("Its logs: kilonova job logs -version %d %s", d.Version, j.Name)
+				}
 				return fmt.Errorf("the deployment of version %d %s: %s", d.Version,
 					pick(d.Status == "failed", "has failed", "was cancelled"), printable(d.Reason))
 			}
@@ -129,6 +134,7 @@ func (f *follower) explain(ctx context.Context, run uint64, problem string) erro
 func (f *follower) followRun(ctx context.Context, run api.Run) (err error) {
 	if !f.detach {
 		err = f.await(ctx, func() (bool, error) {
+			f.reportSlots(ctx)
 			all, err := f.client.JobRuns(ctx, run.Job)
 			i := slices.IndexFunc(all, func(r api.Run) bool { return r.Number == run.Number })
 			if i >= 0 {
@@ -146,7 +152,7 @@ func (f *follower) followRun(ctx context.Context, run api.Run) (err error) {
 		return err
 	}
 	return f.explain(ctx, run.Number, pick(run.Status == "running", "the run waits, and the cluster keeps trying",
-		"the run is not complete"))
+		"the run is not complete, and `kilonova job logs "+run.Job+"` has its output"))
 }
 
 // await reads the job until settled returns true, or until only blocked slots have been left for a while.
@@ -191,7 +197,21 @@ func isRefused(j *api.Job) bool {
 	return j.Status == api.JobDegraded && (j.Slots["blocked"] > 0 || others == 0)
 }
 
-// reportSlots prints a line for each slot of a small job that has become available or unhealthy.
+// reportRevert prints why the version that was seen last has failed, when the job has the next one.
+func (f *follower) reportRevert(ctx context.Context, seen *uint64) {
+	if f.job.Version == *seen {
+		return
+	}
+	all, _ := f.client.JobDeployments(ctx, f.job.Name) // the verdict says it again
+	for _, d := range all {
+		if d.Version == *seen && d.Status == "failed" {
+			f.progress.Note("Version %d has failed: %s", d.Version, printable(d.Reason))
+		}
+	}
+	*seen = f.job.Version
+}
+
+// reportSlots prints a line for each slot of a small job that has become available, or has another reason.
 func (f *follower) reportSlots(ctx context.Context) {
 	total := 0
 	for _, n := range f.job.Slots {
@@ -207,11 +227,12 @@ func (f *follower) reportSlots(ctx context.Context) {
 	before := f.states
 	f.states = map[string]string{}
 	for _, x := range slots {
-		f.states[x.Name] = x.State
-		if before == nil || before[x.Name] == x.State || x.State != "available" && x.State != "unhealthy" {
+		f.states[x.Name] = fmt.Sprint(x.Version, x.State, x.Reason)
+		if before == nil || before[x.Name] == f.states[x.Name] || (x.State != "available" && x.Reason == "") {
 			continue
 		}
-		f.progress.Note("%s  version %d  %s after %s%s%s", x.Name, x.Version, x.State, f.progress.elapsed(),
+		f.progress.Note("%s  version %d  %s after %s%s%s", x.Name, x.Version, slotState(x.Run > 0, x.State),
+			f.progress.elapsed(),
 			pick(x.Extra, " (extra)", ""), pick(x.Reason == "", "", ": "+printable(x.Reason)))
 	}
 }
@@ -220,7 +241,18 @@ func (f *follower) reportSlots(ctx context.Context) {
 func slotCounts(j *api.Job) string {
 	var counts []string
 	for _, state := range slices.Sorted(maps.Keys(j.Slots)) {
-		counts = append(counts, fmt.Sprintf("%d %s", j.Slots[state], state))
+		counts = append(counts, fmt.Sprintf("%d %s", j.Slots[state], slotState(j.Type == "batch", state)))
 	}
 	return pick(counts == nil, "no slots", joined(counts))
+}
+
+// slotState returns the state of a slot for people. Nobody waits for a slot in a run to be available.
+func slotState(batch bool, state string) string {
+	return pick(batch && state == "available", "running", state)
+}
+
+// jobState returns the status of a job for people.
+func jobState(j *api.Job) string {
+	down := j.Type == "service" && j.Status == api.JobDegraded && j.Slots["available"] == 0
+	return j.Status + pick(down, " (down)", "")
 }

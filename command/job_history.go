@@ -18,13 +18,6 @@ func init() {
 				"batch job.",
 		}
 	})
-	register(func() *definition {
-		return &definition{
-			name: "job inspect", usage: "[options] JOB [VERSION]", synopsis: "Print a version of a job", agent: true,
-			anyJob: true, output: true, min: 1, max: 2, run: runJobInspect,
-			prose: "Prints a version as JSON, by default the present one. User data is shown only as a hash.",
-		}
-	})
 }
 
 // jobHistory is the result of job history.
@@ -65,7 +58,7 @@ func (h jobHistory) write(w io.Writer) {
 		}
 		_, _ = fmt.Fprintln(w, printable(line))
 		for _, c := range v.Changes {
-			_, _ = fmt.Fprintln(w, " ", printable(changeLine(c)))
+			writeChange(w, "  ", c)
 		}
 	}
 	rows := [][]string{{"Run", "Version", "Status", "Started", "Ended"}}
@@ -81,26 +74,4 @@ func (h jobHistory) write(w io.Writer) {
 
 func deploymentText(d *api.Deployment) string {
 	return d.Status + pick(d.Reason == "", "", ": "+d.Reason)
-}
-
-func runJobInspect(ctx context.Context, s *session, args []string) error {
-	number, err := versionArgument(args)
-	if err != nil {
-		return err
-	}
-	client, err := s.jobClient(ctx, args[0])
-	if err != nil {
-		return err
-	}
-	versions, err := client.JobVersions(ctx, args[0])
-	if err != nil {
-		return err
-	}
-	for _, v := range slices.Backward(versions) {
-		if number == 0 || v.Version == number {
-			s.output.json = s.output.parsed == nil
-			return s.print(v, nil)
-		}
-	}
-	return fmt.Errorf("job %s has no version %d", args[0], number)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/posener/complete"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 func init() {
@@ -68,7 +69,7 @@ func (c *jobPlan) run(ctx context.Context, s *session, args []string) error {
 func writeJobPlan(w io.Writer, p *api.JobPlan) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintln(w, printable(fmt.Sprintf(format, args...))) }
 	for _, c := range p.Changes {
-		say("%s", changeLine(c))
+		writeChange(w, "", c)
 	}
 	for _, id := range p.Copies {
 		say("+ image %s, as a copy", id)
@@ -120,6 +121,14 @@ func writeJobPlan(w io.Writer, p *api.JobPlan) {
 	say("Check index: %s", p.CheckIndex)
 }
 
+// writeChange prints a difference between two job files, with its changed lines.
+func writeChange(w io.Writer, indent string, c api.JobChange) {
+	_, _ = fmt.Fprintln(w, indent+printable(changeLine(c)))
+	for line := range strings.Lines(c.Diff) {
+		_, _ = fmt.Fprintf(w, "%s    %c %s", indent, line[0], termtext.Clean(line[1:]))
+	}
+}
+
 // changeLine describes a difference between two job files.
 func changeLine(c api.JobChange) string {
 	effect := map[string]string{"in-place": " (in place)", "resize": " (resize, or else replace)",
@@ -128,9 +137,9 @@ func changeLine(c api.JobChange) string {
 	switch {
 	case c.Attribute == "":
 		return sign + " " + name
-	case sign == "~":
+	case sign == "~" && c.Diff == "":
 		return fmt.Sprintf("~ %s  %s: %s => %s%s", name, c.Attribute, c.Old, c.New, effect)
-	case strings.HasSuffix(c.Attribute, `"`): // a whole block
+	case strings.HasSuffix(c.Attribute, `"`) || c.Diff != "": // a whole block, or lines follow
 		return fmt.Sprintf("%s %s  %s%s", sign, name, c.Attribute, effect)
 	}
 	return fmt.Sprintf("%s %s  %s: %s%s", sign, name, c.Attribute, c.Old+c.New, effect)

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,10 +15,11 @@ import (
 func init() {
 	register(func() *definition {
 		return &definition{
-			name: "job status", usage: "[options] JOB", synopsis: "Show a job and its slots", agent: true, output: true,
-			anyJob: true, min: 1, max: 1, run: runJobStatus,
+			name: "job status", usage: "[options] [JOB]", synopsis: "Show a job and its slots", agent: true,
+			output: true, anyJob: true, max: 1, run: runJobStatus,
 			prose: "Shows the groups of a job, and each slot with its state, its addresses, and the reason if it is " +
-				"not available. The instance of a slot has the slot's name. " + regionsProse,
+				"not available. The instance of a slot has the slot's name. Without a name it lists the jobs. " +
+				regionsProse,
 		}
 	})
 }
@@ -42,6 +44,12 @@ type jobStatus struct {
 }
 
 func runJobStatus(ctx context.Context, s *session, args []string) error {
+	if len(args) == 0 {
+		if s.jobProject != "" {
+			return usagef("-project needs the name of a job (or use `kilonova job list -all-projects`)")
+		}
+		return new(jobList).run(ctx, s, nil)
+	}
 	client, err := s.jobClient(ctx, args[0])
 	if err != nil {
 		return err
@@ -63,8 +71,9 @@ func runJobStatus(ctx context.Context, s *session, args []string) error {
 
 func (v jobStatus) write(w io.Writer) {
 	j := &v.Job
-	about := [][2]string{{"Name", j.Name}, {"Type", j.Type}, {"Status", j.Status}, {"Version", fmt.Sprint(j.Version)},
-		{"Acts as", j.UserID}, {"Changed", moment(j.UpdatedAt.Time)}}
+	about := [][2]string{{"Name", j.Name}, {"Type", j.Type}, {"Status", jobState(j)},
+		{"Version", fmt.Sprint(j.Version)}, {"Acts as", cmp.Or(j.UserName, j.UserID)},
+		{"Changed", moment(j.UpdatedAt.Time)}}
 	if j.Deployment != nil {
 		about = append(about, [2]string{"Deployment", deploymentText(j.Deployment)})
 	}
@@ -86,7 +95,7 @@ func (v jobStatus) write(w io.Writer) {
 	}
 	slots := [][]string{{"Slot", "Version", "State", "Address", "Reason"}}
 	for _, x := range v.Slots {
-		slots = append(slots, []string{x.Name, number(int(x.Version)), x.State,
+		slots = append(slots, []string{x.Name, number(int(x.Version)), slotState(x.Run > 0, x.State),
 			joined(slices.Concat(x.Addresses, x.FloatingIPs)), slotReason(&x)})
 	}
 	for _, rows := range [][][]string{groups, slots} {

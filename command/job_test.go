@@ -38,7 +38,7 @@ func TestJobFromInitToPurge(t *testing.T) {
 	require.Equal(t, "example  version 1  available: 2 available", do(t, "job run example.hcl"))
 	require.Equal(t, "3", do(t, "job scale example 3 -t {{.slots.available}}"))
 	require.Regexp(t, `example-web-2 +1 +available +10\.1\.0\.\d+ +-`, do(t, "job status example"))
-	require.Regexp(t, `example +service +1 +available +3 available$`, do(t, "job list"))
+	require.Regexp(t, `example +service +1 +available +3 available +deployment successful$`, do(t, "job list"))
 	require.Contains(t, do(t, "instance list"), "example-web-2")
 
 	request := do(t, "job run -output example.hcl")

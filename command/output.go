@@ -7,12 +7,15 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"text/template"
+
+	"golang.org/x/term"
 
 	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
@@ -160,4 +163,23 @@ func printable(value string) string {
 // notef writes a note for people.
 func (s *session) notef(format string, args ...any) {
 	_, _ = fmt.Fprintln(s.Err, termtext.Clean(fmt.Sprintf(format, args...)))
+}
+
+// forOut returns a text of a user or a guest for stdout. A terminal gets its controls as escapes, and a file or a pipe
+// gets it unchanged.
+func (s *session) forOut(text string) string {
+	file, ok := s.Out.(*os.File)
+	if !ok || !term.IsTerminal(int(file.Fd())) {
+		return text
+	}
+	return termtext.Escape(text)
+}
+
+// printRaw is print for a result whose plain form is a text for forOut.
+func (s *session) printRaw(result any, text string) error {
+	if s.output.json || s.output.parsed != nil {
+		return s.print(result, nil)
+	}
+	_, err := io.WriteString(s.Out, s.forOut(text))
+	return err
 }

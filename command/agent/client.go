@@ -48,6 +48,7 @@ func (a *agent) newClient() error {
 	}
 	if c.Drivers[0] != "fake" {
 		cfg.ConfigDrives = filepath.Join(c.StateDir, "config-drives")
+		cfg.Outputs = filepath.Join(c.StateDir, "outputs")
 		cfg.ConfigDriveFormat, cfg.VendorData = configdrive.Format(c.ConfigDriveFormat), a.vendorData
 	}
 	if c.VeNCrypt.CAFile != "" {

@@ -30,6 +30,7 @@ func (a *agent) keepJobs(cfg *cluster.Config) {
 
 func (a *agent) newJobs(o job.Options, auth httpapi.Authenticator) *job.Service {
 	o.Policy, o.Neutron, o.Cinder = a.policy.live, a.neutron, a.cinder
+	o.Output, o.Objects = a.server.CommandOutput, a.objects.Load()
 	o.Tokens, _ = auth.(revocation.Rechecker)
 	o.Trusts, _ = auth.(job.Trusts)
 	if a.glance != nil || a.neutron != nil || a.cinder != nil {

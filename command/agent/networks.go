@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"maps"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -39,6 +40,9 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 			// The host exists by the time that the agent builds a network.
 			Guest: func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {
 				return a.host.Guest(ctx, id)
+			},
+			ServeRunner: func(w http.ResponseWriter, r *http.Request, id structs.InstanceID) error {
+				return a.host.Programs().Serve(w, r, id)
 			},
 			SetPassword: func(ctx context.Context, id structs.InstanceID, password string) error {
 				return a.host.SetGuestPassword(ctx, id, password)

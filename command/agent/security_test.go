@@ -131,6 +131,7 @@ func requestsAs(h *instances.Host) map[string]any {
 		"Blob.Fetched":        &blobstream.BlobFetchedRequest{HostID: id, Epoch: epoch, SHA512: "a"},
 		"Guest.Get":           &instances.GuestRequest{HostSession: session},
 		"Guest.SetPassword":   &instances.GuestPasswordRequest{HostSession: session},
+		"Guest.Program":       &instances.GuestRequest{HostSession: session},
 		"Guest.SetResult":     &instances.GuestResultRequest{HostSession: session},
 		"Guest.Health":        &commands.HealthRequest{HostID: id, Epoch: epoch},
 		"Network.Report":      &networks.ReportPortsRequest{HostSession: session},

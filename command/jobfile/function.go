@@ -1,19 +1,29 @@
 package jobfile
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
+	"fmt"
 	"maps"
+	"net"
 	"path/filepath"
+	"unicode/utf8"
 
+	"github.com/apparentlymart/go-cidr/cidr"
 	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/ext/tryfunc"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+	ctyyaml "github.com/zclconf/go-cty-yaml"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
+	"github.com/zclconf/go-cty/cty/gocty"
 )
 
-// pure has cty's functions, with the names that Terraform and Nomad give them.
+// pure has the functions that read no file, with the names that Terraform and Nomad give them.
 var pure = map[string]function.Function{
 	"abs": stdlib.AbsoluteFunc, "ceil": stdlib.CeilFunc, "chomp": stdlib.ChompFunc, "chunklist": stdlib.ChunklistFunc,
 	"coalesce": stdlib.CoalesceFunc, "coalescelist": stdlib.CoalesceListFunc, "compact": stdlib.CompactFunc,
@@ -33,7 +43,43 @@ var pure = map[string]function.Function{
 	"title": stdlib.TitleFunc, "trim": stdlib.TrimFunc, "trimprefix": stdlib.TrimPrefixFunc,
 	"trimspace": stdlib.TrimSpaceFunc, "trimsuffix": stdlib.TrimSuffixFunc, "upper": stdlib.UpperFunc,
 	"values": stdlib.ValuesFunc, "zipmap": stdlib.ZipmapFunc,
+	"base64encode": base64Encode, "base64decode": base64Decode, "sha256": sha256Sum, "cidrhost": cidrHost,
+	"yamlencode": ctyyaml.YAMLEncodeFunc, "yamldecode": ctyyaml.YAMLDecodeFunc,
+	"try": tryfunc.TryFunc, "can": tryfunc.CanFunc,
 }
+
+var (
+	base64Encode = ofText(func(s string) (string, error) { return base64.StdEncoding.EncodeToString([]byte(s)), nil })
+	sha256Sum    = ofText(func(s string) (string, error) { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))), nil })
+	base64Decode = ofText(func(s string) (string, error) {
+		text, err := base64.StdEncoding.DecodeString(s)
+		if err == nil && !utf8.Valid(text) {
+			err = errors.New("the result is not UTF-8")
+		}
+		return string(text), err
+	})
+)
+
+func ofText(f func(string) (string, error)) function.Function {
+	return function.New(&function.Spec{Type: function.StaticReturnType(cty.String),
+		Params: []function.Parameter{{Name: "text", Type: cty.String}},
+		Impl: func(args []cty.Value, _ cty.Type) (cty.Value, error) {
+			text, err := f(args[0].AsString())
+			return cty.StringVal(text), err
+		}})
+}
+
+var cidrHost = function.New(&function.Spec{Type: function.StaticReturnType(cty.String),
+	Params: []function.Parameter{{Name: "prefix", Type: cty.String}, {Name: "number", Type: cty.Number}},
+	Impl: func(args []cty.Value, _ cty.Type) (cty.Value, error) {
+		var number int
+		_, network, err := net.ParseCIDR(args[0].AsString())
+		if err := cmp.Or(err, gocty.FromCtyValue(args[1], &number)); err != nil {
+			return cty.NilVal, err
+		}
+		address, err := cidr.Host(network, number)
+		return cty.StringVal(address.String()), err
+	}})
 
 // functions returns the functions of a job file in a directory.
 func functions(dir string) map[string]function.Function {

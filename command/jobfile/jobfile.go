@@ -5,18 +5,22 @@ package jobfile
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/gohcl"
+	"github.com/hashicorp/hcl/v2/ext/dynblock"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	hcljson "github.com/hashicorp/hcl/v2/json"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
@@ -99,6 +103,11 @@ func decodeExactly[T any](name string, text []byte, to *T) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&anyCase); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			line := 1 + bytes.Count(text[:min(int(wrong.Offset), len(text))], []byte("\n"))
+			return fmt.Errorf("%s:%d: %s cannot be a JSON %s (want %s)", name, line, wrong.Field, wrong.Value,
+				wrong.Type.Kind())
+		}
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	if err := body.Unmarshal(text, to); err != nil || !reflect.DeepEqual(*to, anyCase) {
@@ -130,7 +139,14 @@ func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
 	if own, rest, _ := f.block.Body.PartialContent(multiregionSchema); len(own.Blocks) > 0 {
 		return append(diags, f.decodeRegions(content, own.Blocks, rest, in)...)
 	}
-	return append(append(diags, ofScope...), gohcl.DecodeBody(f.block.Body, scope, &f.Spec)...)
+	if !in.plain {
+		f.block.Body = dynblock.Expand(f.block.Body, scope)
+	}
+	diags = slices.Concat(diags, ofScope, decodeJob(f.block.Body, scope, &f.Spec))
+	if !diags.HasErrors() {
+		addText(&f.Spec, text, content.Blocks.OfType("variable"), scope)
+	}
+	return diags
 }
 
 // newScope evaluates the variables and locals of a file.
@@ -167,6 +183,11 @@ func readText(name string, r io.Reader) ([]byte, error) {
 		return nil, err
 	case len(text) > maxFile:
 		return nil, fmt.Errorf("%s is too large (want at most %d KiB)", name, maxFile>>10)
+	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")): // as PowerShell writes
+		text, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+		if bytes.ContainsAny(text, "\x00\ufffd") { // the decoder replaces what is invalid
+			return nil, fmt.Errorf("%s is not text in UTF-8 or UTF-16", name)
+		}
 	case !utf8.Valid(text):
 		return nil, fmt.Errorf("%s is not text in UTF-8", name)
 	}

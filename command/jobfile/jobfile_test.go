@@ -48,6 +48,7 @@ func TestFormsGiveTheSameJob(t *testing.T) {
 		"network": {"private": {"security_groups": ["web"]}, "back": {}}, "repair": {"delay": "1s"}}}}}}`} {
 		f, err := read(text, Input{})
 		require.NoError(t, err, text)
+		f.Spec.Source = nil
 		require.Equal(t, want, f.Spec)
 	}
 }

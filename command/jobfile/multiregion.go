@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/ext/dynblock"
 	"github.com/hashicorp/hcl/v2/gohcl"
 	"github.com/zclconf/go-cty/cty"
 
@@ -53,7 +54,7 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 		in.region = vars[i]
 		spec := api.JobSpec{Name: f.Spec.Name}
 		scope, problems := newScope(file, in)
-		for _, d := range append(problems, gohcl.DecodeBody(job, scope, &spec)...) {
+		for _, d := range append(problems, decodeJob(dynblock.Expand(job, scope), scope, &spec)...) {
 			if text := d.Error(); !seen[text] { // most mistakes are the same in each region
 				seen[text], d.Detail = true, fmt.Sprintf("region %q: %s", r.Name, d.Detail)
 				diags = append(diags, d)
@@ -67,7 +68,11 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 // decodeMultiregion returns the block multiregion, and the vars of each of its regions.
 func (f *File) decodeMultiregion(scope *hcl.EvalContext) (block multiregionBlock, vars []hcl.Attributes,
 	diags hcl.Diagnostics) {
-	diags = gohcl.DecodeBody(f.multiregion.Body, scope, &block)
+	hidden := map[string]bool{}
+	diags = gohcl.DecodeBody(evaluated{f.multiregion.Body, scope, hidden}, scope, &block)
+	if len(hidden) > 0 { // the value would lose its mark
+		return block, nil, diags.Append(mistake(f.multiregion.DefRange, "this block cannot use a sensitive variable"))
+	}
 	if n := len(block.Regions); !diags.HasErrors() && (n == 0 || n > regions.Max) {
 		return block, nil, diags.Append(
 			mistake(f.multiregion.DefRange, "the job has %d regions (want 1 to %d)", n, regions.Max))

@@ -70,9 +70,7 @@ func join(diags hcl.Diagnostics) error {
 		if at.Start.Line > 0 {
 			where = fmt.Sprintf("%s:%d,%d", at.Filename, at.Start.Line, at.Start.Column)
 		}
-		if d.Summary == "Unknown variable" && !strings.Contains(d.Detail, "Did you mean") {
-			d.Detail += " For a guest's shell, write $${NAME}."
-		}
+		d.Detail += hint(d)
 		lines = append(lines, fmt.Errorf("%s: %s", where, strings.Join(strings.Fields(cmp.Or(d.Detail, d.Summary)), " ")))
 	}
 	return errors.Join(lines...)

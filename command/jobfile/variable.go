@@ -3,17 +3,19 @@ package jobfile
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/ext/typeexpr"
+	"github.com/hashicorp/hcl/v2/gohcl"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 )
 
 var variableSchema = &hcl.BodySchema{Attributes: []hcl.AttributeSchema{{Name: "type"}, {Name: "default"},
-	{Name: "description"}}}
+	{Name: "description"}, {Name: "sensitive"}}, Blocks: []hcl.BlockHeaderSchema{{Type: "validation"}}}
 
 // setVariables sets var in a scope. A variable with a mistake gets an unknown value.
 func setVariables(scope *hcl.EvalContext, blocks hcl.Blocks, in Input) hcl.Diagnostics {
@@ -26,6 +28,9 @@ func setVariables(scope *hcl.EvalContext, blocks hcl.Blocks, in Input) hcl.Diagn
 			diags = append(diags, mistake(block.LabelRanges[0], "another variable has the name %q", name))
 		}
 		value, problems := valueOf(scope, block, given[name], in)
+		if !problems.HasErrors() {
+			value, problems = validate(scope, block, value)
+		}
 		if problems.HasErrors() {
 			value = cty.DynamicVal
 		}
@@ -80,6 +85,9 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 	if !isFlag && inFile == nil && in.Getenv != nil {
 		text, inEnv = in.Getenv("KILONOVA_VAR_" + name)
 	}
+	if content.Attributes["type"] == nil && (isFlag || inEnv) {
+		t = typeLike(defaultOf(block, scope), text)
+	}
 	var expr hcl.Expression
 	switch {
 	case diags.HasErrors():
@@ -106,6 +114,54 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 		diags = append(diags, mistake(expr.Range(), "invalid value of variable %q: %v", name, err))
 	} else if err == nil && hugeNumber(value) {
 		return cty.NilVal, append(diags, mistake(expr.Range(), "the number in variable %q is out of range", name))
+	}
+	return value, diags
+}
+
+// defaultOf returns the default of a variable, or an unknown value.
+func defaultOf(block *hcl.Block, scope *hcl.EvalContext) cty.Value {
+	content, _ := block.Body.Content(variableSchema) // valueOf reports the mistakes
+	if content.Attributes["default"] == nil {
+		return cty.DynamicVal
+	}
+	value, _ := content.Attributes["default"].Expr.Value(&hcl.EvalContext{Functions: scope.Functions})
+	return value
+}
+
+// typeLike returns the type for the text of a variable that has only a default. A text that this type would not keep
+// as it is, such as "25%", "1.10" or "yes", stays text: in user data, another text would rebuild guests.
+func typeLike(def cty.Value, text string) cty.Type {
+	number, err := strconv.ParseFloat(text, 64)
+	isNumber := err == nil && strconv.FormatFloat(number, 'f', -1, 64) == text
+	if (def.Type() == cty.Number && isNumber) || (def.Type() == cty.Bool && (text == "true" || text == "false")) {
+		return def.Type()
+	}
+	return cty.DynamicPseudoType
+}
+
+// validate applies the blocks validation of a variable to its value, and returns that with its mark.
+func validate(scope *hcl.EvalContext, block *hcl.Block, value cty.Value) (cty.Value, hcl.Diagnostics) {
+	name := block.Labels[0]
+	content, diags := block.Body.Content(variableSchema)
+	hide := false
+	if a, ok := content.Attributes["sensitive"]; ok {
+		diags = append(diags, gohcl.DecodeExpression(a.Expr, nil, &hide)...)
+	}
+	own := scope.NewChild()
+	own.Variables = map[string]cty.Value{"var": cty.ObjectVal(map[string]cty.Value{name: value})}
+	for _, b := range content.Blocks {
+		var rule struct {
+			Condition bool   `hcl:"condition"`
+			Message   string `hcl:"error_message"`
+		}
+		problems := gohcl.DecodeBody(b.Body, own, &rule)
+		if !problems.HasErrors() && !rule.Condition {
+			problems = problems.Append(mistake(b.DefRange, "invalid value of variable %q: %s", name, rule.Message))
+		}
+		diags = append(diags, problems...)
+	}
+	if hide {
+		value = value.Mark(sensitive)
 	}
 	return value, diags
 }

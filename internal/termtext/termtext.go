@@ -5,6 +5,7 @@ package termtext
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode"
 )
@@ -23,6 +24,19 @@ func Clean(text string) string {
 		}
 		return r
 	}, text)
+}
+
+// Escape replaces controls by escapes such as \x1b, except tabs and the ends of lines.
+func Escape(text string) string {
+	var out strings.Builder
+	for _, r := range strings.ReplaceAll(text, "\r\n", "\n") {
+		if r != '\n' && r != '\t' && IsControl(r) {
+			out.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+		} else {
+			out.WriteRune(r)
+		}
+	}
+	return out.String()
 }
 
 // EscapeJSON returns the same JSON value with escapes for the controls that JSON allows in strings.

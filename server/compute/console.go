@@ -157,6 +157,11 @@ func (s *Service) issueConsoleToken(ctx context.Context, caller policy.Caller, r
 	if console.Name == "spice-direct" && !endpoint.TCP() {
 		return "", nil, noConsole(console.Name)
 	}
+	return s.recordConsoleToken(ctx, caller, ins, console, endpoint, readOnly)
+}
+
+func (s *Service) recordConsoleToken(ctx context.Context, caller policy.Caller, ins *instances.Instance,
+	console *ConsoleType, endpoint *instances.ConsoleEndpoint, readOnly bool) (string, *instances.ConsoleToken, error) {
 	token, now := nomadlike.NewUUID(), s.Time()
 	record := instances.ConsoleToken{Hash: instances.ConsoleTokenHash(token), InstanceID: ins.ID, HostID: ins.HostID,
 		Type: console.Name, Kind: console.Kind, Endpoint: *endpoint, CreatedAt: now,
@@ -165,7 +170,7 @@ func (s *Service) issueConsoleToken(ctx context.Context, caller policy.Caller, r
 	if s.Consoles.BuiltIn {
 		record.SessionsEndAt = now.Add(s.Consoles.SessionTTL)
 	}
-	_, err = instances.ConsoleTokenCreate.Propose(ctx, s.core, &instances.ConsoleTokenCreateRequest{Token: record})
+	_, err := instances.ConsoleTokenCreate.Propose(ctx, s.core, &instances.ConsoleTokenCreateRequest{Token: record})
 	return token, &record, err
 }
 

@@ -81,6 +81,10 @@ func Handler(cluster Cluster, o Options, next http.Handler) http.Handler {
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if asksForSSH(r) {
+		h.serveSSH(w, r)
+		return
+	}
 	name, ok := strings.CutPrefix(r.URL.Path, prefix)
 	if !ok && name != websockify {
 		h.next.ServeHTTP(w, r)

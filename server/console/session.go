@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // ending is why a session ended. The viewer gets it as the reason of the close frame, which has at
@@ -53,8 +54,16 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 	var guest io.ReadWriteCloser
 	if err = h.sessions.add(ins.ProjectID, h.MaxPerProject, h.MaxPerServer); err == nil {
 		defer h.sessions.remove(ins.ProjectID)
-		guest, err = h.cluster.OpenConsole(ctx, &consolestream.Request{HostID: t.HostID, InstanceID: t.InstanceID,
-			Kind: kind, MaxSessions: h.MaxPerInstance})
+		request := &consolestream.Request{HostID: t.HostID, InstanceID: t.InstanceID, Kind: kind,
+			MaxSessions: h.MaxPerInstance}
+		if kind == consolestream.SSH {
+			request.NetworkID, request.Address = structs.NetworkID(t.Endpoint.Path), t.Endpoint.Host
+		}
+		guest, err = h.cluster.OpenConsole(ctx, request)
+	}
+	if kind == consolestream.SSH && structs.IsKind(err, structs.KindConflict) { // usual while a guest boots
+		http.Error(w, "The guest does not answer at port 22.", http.StatusBadGateway)
+		return
 	}
 	if err != nil {
 		logger.Warn("console not opened", "error", err)

@@ -48,6 +48,7 @@ func newKind[T any](name, fate string, owned source[T], remove func(*purge, *T) 
 var kinds = []kind{
 	newKind("job", api.FateDeleted, jobs.OfProject, nil),
 	newKind("rollout", api.FateDeleted, inTable[jobs.Rollout]("job_rollouts"), nil),
+	newKind("secret", api.FateDeleted, jobs.Secrets, nil),
 	newKind("vpn", api.FateDeleted, inTable[authorities.VPN]("vpns"), nil),
 	newKind("launch-template", api.FateDeleted, ec2s.Templates, nil),
 	newKind("import", api.FateStays, inTable[ec2s.Import]("ec2_imports"), (*purge).diskImport),

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -24,9 +23,7 @@ import (
 
 const (
 	maxCalls = 64 // of services at a time, whose commands then share log entries
-	// maxLog is the number of bytes that a slot keeps of a console. A host has logTimeout to send them.
-	maxLog     = 4 << 10
-	logTimeout = 5 * time.Second
+
 )
 
 // errAwaited makes an action pause like one that has failed, until an external service has done its part.
@@ -109,8 +106,8 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 		return s.release(ctx, caller, rd, st.slot)
 	case adjust:
 		return s.adjust(ctx, caller, rd, st.slot, st.change)
-	case collect: // a guest that is gone has no console, and its slot ends all the same
-		st.log, _ = s.console(ctx, caller, id, maxLog)
+	case collect:
+		return s.collect(ctx, rd, st)
 	case start:
 		err = s.Compute.Start(ctx, caller, id)
 	case stop:
@@ -127,6 +124,10 @@ func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reade
 	case rebuild:
 		err = s.rebuild(ctx, caller, st.slot.Spec(rd), st.slot)
 	case remove:
+		stopped := st.slot.Run > 0 && st.slot.End == "" && st.slot.Task == jobs.TaskRetire
+		if stopped && st.slot.Spec(rd).Program != nil {
+			_, st.logErr = s.keepLog(ctx, rd, st.slot)
+		}
 		err = s.Compute.ForceDelete(ctx, caller, id)
 	}
 	return withoutHosts(err)
@@ -243,12 +244,4 @@ func (s *Service) release(ctx context.Context, caller policy.Caller, rd state.Re
 		}
 	}
 	return nil
-}
-
-// console returns the end of a guest's console.
-func (s *Service) console(ctx context.Context, caller policy.Caller, id structs.InstanceID, most int) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, logTimeout)
-	defer cancel()
-	out, err := s.Compute.ConsoleOutput(ctx, caller, id, most/4)
-	return slices.Clone(out[max(0, len(out)-most):]), err
 }

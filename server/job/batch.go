@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // execute lets the slots of a run begin, in the order of their groups and not too many at a time. idle says
@@ -67,13 +68,16 @@ func (v *view) blockedTooLong(steps []*step, timeout time.Duration) string {
 // waitsFor returns the reason of a slot that gets its first instance after those of another group.
 func waitsFor(group string) string { return "it waits for group " + group }
 
-// await follows the guest of a slot in a run until it has ended, and then keeps its console.
+// await follows the guest of a slot in a run until it has ended, and then keeps its logs.
 func (s situation) await() step {
 	failure, ended := s.result()
 	if !ended {
 		return s.working()
 	}
 	next := s.begin(jobs.TaskRetire).with(collect)
+	// The deletion would take the output with it, so that waits a while for an agent that restarts.
+	next.needsLog = s.spec.Program != nil && (s.ExitCode != nil || s.hostIs(instances.HostUp)) &&
+		!s.elapsed(markOf("ended", s.Slot, s.Since), logPatience)
 	switch {
 	case failure == "":
 		next.status.End = jobs.SlotComplete
@@ -89,6 +93,10 @@ func (s situation) await() step {
 func (s situation) result() (failure string, ended bool) {
 	ins := s.ins
 	switch {
+	case s.spec.Program != nil && s.ExitCode != nil && *s.ExitCode == 0: // whatever has become of its guest
+		return "", true
+	case s.spec.Program != nil && s.ExitCode != nil:
+		return fmt.Sprint("its command has exited with code ", *s.ExitCode), true
 	case ins == nil || !ins.Counts() || ins.Task == instances.TaskDeleting || ins.Task == instances.TaskSoftDeleting:
 		return "its instance was deleted", true
 	case s.Health.Failure != "":
@@ -101,6 +109,10 @@ func (s situation) result() (failure string, ended bool) {
 		if s.hostIs(instances.HostDown) && s.host.ProvesOff(ins) {
 			return "its host was lost", true
 		}
+		if s.spec.Program != nil && s.Health.Verdict == networks.Unchecked && !ins.FromBackup(s.rd) {
+			return jobs.RunnerIsSilent,
+				s.elapsed(markOf("working", s.Slot, ins.CreateIndex), min(runnerDeadline, s.spec.Batch.Timeout))
+		}
 		return "it did not end within " + brief(s.spec.Batch.Timeout),
 			s.elapsed(markOf("working", s.Slot, ins.CreateIndex), s.spec.Batch.Timeout)
 	case s.stoppedByUser():
@@ -109,7 +121,7 @@ func (s situation) result() (failure string, ended bool) {
 		return "its guest has crashed, or is missing", true
 	case s.ExitCode != nil && *s.ExitCode != 0:
 		return fmt.Sprintf("its guest has reported the exit code %d", *s.ExitCode), true
-	case s.ExitCode == nil && s.spec.Batch.RequireResult:
+	case s.ExitCode == nil && (s.spec.Batch.RequireResult || s.spec.Program != nil):
 		return "its guest has reported no exit code", true
 	}
 	return "", true

@@ -50,10 +50,10 @@ func TestRunKeepsItsOrderAndItsLogs(t *testing.T) {
 		require.Equal(t, jobs.RunComplete, c.runs()[0].Status)
 		require.Equal(t, api.JobIdle, Status(c.core.Stale(), c.job()))
 		require.Zero(t, c.live()+len(c.ports()))
-		log, err := c.Log(c.ctx, alice, "shop", "shop-zip-1-0")
+		log, err := c.Log(c.ctx, alice, "shop", "shop-zip-1-0", api.LogOptions{})
 		require.NoError(t, err)
-		require.Len(t, log, maxLog)
-		require.True(t, strings.HasSuffix(string(log), "shop-zip-1-0"))
+		require.Len(t, log.Output, maxLog, "without an object store")
+		require.True(t, strings.HasSuffix(log.Output, "shop-zip-1-0"))
 		c.requireQuiet()
 
 		c.run(spec)
@@ -141,7 +141,8 @@ func TestDispatch(t *testing.T) {
 		}
 		ins := c.instance(0)
 		require.Equal(t, map[string]string{"who": who["who"], "day": "today"}, ins.Metadata)
-		require.Equal(t, []any{"shop-web-1-0", []instances.InjectedFile{{Path: payloadPath, Contents: []byte{0, 1}}}},
+		require.Equal(t, []any{"shop-web-1-0",
+			[]instances.InjectedFile{{Path: jobs.PayloadPath, Contents: []byte{0, 1}}}},
 			[]any{string(ins.UserData), ins.Files})
 	})
 }

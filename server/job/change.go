@@ -83,8 +83,7 @@ func (s *Service) Revert(ctx context.Context, caller policy.Caller, name string,
 			return err
 		}
 		var problems Problems
-		again := &jobs.Version{Spec: to.Spec, Source: to.Source, CopyOf: to.Number}
-		if err := s.check(ctx, caller, rd, scope{all: &problems}, sub, again); err != nil {
+		if err := s.check(ctx, caller, rd, scope{all: &problems}, sub, to.Copy()); err != nil {
 			return err
 		} else if len(problems) > 0 {
 			return conflict("version %d cannot run any more: %v", to.Number, problems)

@@ -197,7 +197,15 @@ func (c *cloud) runChecks() {
 		}
 		h, report := instances.GetHost(rd, ins.HostID), commands.HealthReport{InstanceID: ins.ID, Boot: m.Boot}
 		want := networks.Passing
-		if c.sick[ins.ID] || ins.Metadata["fake_check"] == "fail" || m.Checks[0].Port != 80 {
+		if m.Checks[0].Program != "" {
+			command := jobs.SlotOf(rd, ins.ID).Spec(rd).Program.Command
+			if slices.Contains(command, "silent") {
+				continue
+			}
+			if slices.Contains(command, "false") {
+				want, report.Failure = networks.Failing, "its command has exited with code 1"
+			}
+		} else if c.sick[ins.ID] || ins.Metadata["fake_check"] == "fail" || m.Checks[0].Port != 80 {
 			want, report.Failure = networks.Failing, "check ready: connection refused"
 		}
 		if want != m.Verdict && h.Status != instances.HostDown {

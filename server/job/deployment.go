@@ -8,6 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -48,6 +49,9 @@ func (o *rollout) progress() (p progress) {
 		if o.deploying() && slot.Trial && !m.outdated && begun && !m.stuck() && slot.State != jobs.SlotAvailable &&
 			o.elapsed(markOf("trial", slot, slot.Version), u.HealthyDeadline) {
 			p.failure = fmt.Sprintf("%s was not available after %s", slot.Name(), brief(u.HealthyDeadline)) + why(slot)
+			if slot.Reason == "" && o.group.Program != nil && slot.Health.Verdict == networks.Unchecked {
+				p.failure += ": " + jobs.RunnerIsSilent
+			}
 		}
 	}
 	switch {

@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,11 +17,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-const (
-	// MaxPayload limits the bytes of a payload. The quota of injected files may allow less.
-	MaxPayload = 64 << 10
-	maxConsole = 1 << 20 // bytes that Log returns
-)
+// MaxPayload limits the bytes of a payload. The quota of injected files may allow less.
+const MaxPayload = 64 << 10
 
 // Dispatch starts a run of a batch job, which acts as the job's owner.
 func (s *Service) Dispatch(ctx context.Context, caller policy.Caller, name string,
@@ -50,6 +48,10 @@ func (s *Service) Dispatch(ctx context.Context, caller policy.Caller, name strin
 				"injected file)", len(r.Payload), limit)
 		}
 		for i := range v.Groups {
+			hasNUL := strings.Contains(fmt.Sprint(parameters), "\x00")
+			if hasNUL && v.Groups[i].Program != nil {
+				return structs.Errorf(structs.KindInvalid, "a parameter of a command cannot have the character NUL")
+			}
 			first := instanceOf(&v.Groups[i], &jobs.Slot{Key: j.Key, Group: v.Groups[i].Name})
 			first.Files = payloadFiles(r.Payload)
 			maps.Copy(first.Metadata, parameters)
@@ -92,28 +94,4 @@ func parametersOf(p *jobs.Parameters, r *api.DispatchRequest) (map[string]string
 	maps.Copy(all, p.Defaults)
 	maps.Copy(all, r.Parameters)
 	return all, validatePart(compute.CreateSpec{Metadata: all})
-}
-
-// Log returns the console of a slot's guest, or what a slot in a run has kept of it.
-func (s *Service) Log(ctx context.Context, caller policy.Caller, name, slotName string) ([]byte, error) {
-	if err := cmp.Or(caller.Authorize(RuleLog, caller.Own()),
-		caller.Authorize(compute.RuleConsoleOutput, caller.Own())); err != nil {
-		return nil, err
-	}
-	rd, err := s.core.Read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	j, err := Find(rd, caller, name)
-	if err != nil {
-		return nil, err
-	}
-	slot, err := findSlot(rd, j, slotName)
-	switch {
-	case err != nil:
-		return nil, err
-	case slot.InstanceID == "" || slot.Log != nil:
-		return slot.Log, nil
-	}
-	return s.console(ctx, caller, slot.InstanceID, maxConsole)
 }

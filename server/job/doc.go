@@ -8,6 +8,8 @@
 // # Words
 //
 //	slot       the place of one instance in a group; it keeps its ports and volumes when the instance is replaced
+//	program    the command, variables and files of a group
+//	runner     the script in a guest that applies its program (nomadlike/guestdata/runner.sh)
 //	keeper     the reconciler of all jobs
 //	turn       one pass of the keeper over one job
 //	view       a job as one state has it

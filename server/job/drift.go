@@ -17,10 +17,12 @@ import (
 )
 
 // classes has the class of a change of each attribute that instances depend on. "attachments" stands for
-// ports and volumes that were attached or detached through other APIs.
+// ports and volumes that were attached or detached through other APIs, "program" for all that a runner applies,
+// and "runner" for the first or last use of one.
 var classes = map[string]jobs.Class{
 	"metadata": jobs.InPlace, "tags": jobs.InPlace, "security_groups": jobs.InPlace, "floating_ip": jobs.InPlace,
 	"size": jobs.InPlace, "attachments": jobs.InPlace, "port_security": jobs.InPlace, "admin_state": jobs.InPlace,
+	"program": jobs.InPlace, "runner": jobs.Replace,
 	"flavor": jobs.Resize,
 	"image":  jobs.Rebuild, "user_data": jobs.Rebuild, "key": jobs.Rebuild,
 	"hints": jobs.Replace, "on_partition": jobs.Replace, "config_drive": jobs.Replace, "root_volume": jobs.Replace,
@@ -82,6 +84,9 @@ func (d *difference) inPlace() jobs.Class {
 func sameGuest(a, b *jobs.Group) bool {
 	t := b.Template
 	t.Metadata, t.Tags = a.Template.Metadata, a.Template.Tags
+	if t.Runner {
+		t.KeyName, t.PublicKey = a.Template.KeyName, a.Template.PublicKey
+	}
 	samePort := func(a, b jobs.Network) bool { return a.ID == b.ID && slices.Equal(a.Addresses, b.Addresses) }
 	sameVolume := func(a, b jobs.Volume) bool { return a.Name == b.Name }
 	return reflect.DeepEqual(a.Template, t) && reflect.DeepEqual(a.Placement, b.Placement) &&
@@ -118,9 +123,11 @@ func compare(rd state.Reader, j *jobs.Job, slot *jobs.Slot, ins *instances.Insta
 	}
 	d.note("image", has.ImageID != wants.ImageID)
 	d.note("user_data", has.UserData != wants.UserData)
-	d.note("key", has.Key != wants.Key)
+	d.note("program", slot.Spec(rd).ProgramDigest() != g.ProgramDigest())
+	d.note("runner", has.Runner != t.Runner)
+	d.note("key", has.Key != wants.Key && !d.has("runner"))
 	d.note("hints", has.Hints != wants.Hints)
-	d.note("config_drive", has.ConfigDrive != t.ConfigDrive)
+	d.note("config_drive", has.ConfigDrive != t.ConfigDrive && !d.has("runner"))
 	d.note("root_volume", has.RootGiB != t.RootGiB || (t.RootGiB > 0 && !ins.Flavor.RootOnVolume))
 	if j.ExternalPorts {
 		d.compareExternalPorts(rd, j, slot, g)

@@ -15,9 +15,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
-// payloadPath is where a guest finds the payload of its run.
-const payloadPath = "/etc/kilonova/payload"
-
 // instanceOf returns the instance of a slot, with new ports and volumes.
 func instanceOf(g *jobs.Group, slot *jobs.Slot) compute.CreateSpec {
 	t, name := &g.Template, slot.Name()
@@ -93,7 +90,7 @@ func payloadFiles(payload []byte) []instances.InjectedFile {
 	if len(payload) == 0 {
 		return nil
 	}
-	return []instances.InjectedFile{{Path: payloadPath, Contents: payload}}
+	return []instances.InjectedFile{{Path: jobs.PayloadPath, Contents: payload}}
 }
 
 // portSuits reports whether a port, which may be nil, has the network and the address of a slot.

@@ -13,6 +13,9 @@ func (k *keeper) logStep(st *step, status jobs.Status) {
 		k.logger.Log(level, event, append([]any{"project_id", slot.ProjectID, "job", slot.Job, "slot", slot.Name(),
 			"instance_id", slot.InstanceID}, fields...)...)
 	}
+	if st.logErr != nil {
+		log(hclog.Warn, "log of a batch job not kept", "error", st.logErr)
+	}
 	switch {
 	case st.err == nil && st.action == remove && slot.Task == jobs.TaskReplace:
 		log(hclog.Info, "replacing the instance of a job", "version", slot.Version)

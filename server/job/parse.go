@@ -32,6 +32,9 @@ func parse(spec *api.JobSpec) (out jobs.Spec, problems Problems) {
 		top.add("", "the job has %d groups (want 1 to %d)", n, maxGroups)
 		return out, problems
 	}
+	if jsonSize(spec.Source) > MaxSourceBytes {
+		top.add("source", "the source is too large (want at most %d bytes in JSON)", MaxSourceBytes)
+	}
 	parseStarts(top, spec, &out)
 	seen, left := map[string]bool{}, jobs.MaxSlots
 	for i := range spec.Groups {
@@ -55,12 +58,13 @@ func parseGroup(in scope, job *api.JobSpec, spec *api.GroupSpec) jobs.Group {
 	g := jobs.Group{Name: spec.Name, Count: *cmp.Or(spec.Count, new(1)), After: sorted(spec.After),
 		Template: parseTemplate(in, job, spec), Placement: parsePlacement(in, spec)}
 	if !groupName.MatchString(g.Name) {
-		in.add("name", "invalid name (want a lower-case letter, then up to 15 of those and digits)")
+		in.add("name", "invalid name (want a lower-case letter, then up to 15 of those, digits and inner dashes)")
 	}
 	for i, n := range atMost(in, "network", spec.Networks, maxNetworks) {
 		g.Networks = append(g.Networks, parseNetwork(in.block("network", i, n.Name), &n))
 	}
 	checkBounds(in, job, &g)
+	parseProgram(in, job, spec, &g)
 	if job.Type == "batch" {
 		parseBatch(in, spec, &g)
 		return g
@@ -83,9 +87,7 @@ func parseTemplate(in scope, job *api.JobSpec, spec *api.GroupSpec) jobs.Templat
 	if spec.Flavor == "" {
 		in.add("flavor", "missing flavor")
 	}
-	if userDataHash.MatchString(spec.UserData) {
-		in.add("user_data", "this is the hash that `kilonova job inspect` shows (want the user data itself)")
-	}
+	in.notHash("user_data", spec.UserData)
 	if spec.Image == "" {
 		in.add("image", "missing image")
 	}

@@ -1,13 +1,16 @@
 package job
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 	_ "time/tzdata" // for servers and command lines on machines without time zones
 
 	"github.com/robfig/cron/v3"
 
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -46,12 +49,38 @@ func (s schedule) Next(after time.Time) time.Time {
 	return time.Time{}
 }
 
+// untilSeven matches a weekday 7, or a range that ends there.
+var untilSeven = lazyregexp.New(`^(?:([0-7])-)?7(?:/([1-9]))?$`)
+
+// withSundayZero rewrites the weekday 7, which is Sunday in a crontab, and unknown to the library.
+func withSundayZero(expression string) string {
+	fields := strings.Fields(expression)
+	if len(fields) != 5 {
+		return expression
+	}
+	var days []string
+	for part := range strings.SplitSeq(fields[4], ",") {
+		found := untilSeven().FindStringSubmatch(part)
+		if found == nil {
+			days = append(days, part)
+			continue
+		}
+		first, _ := strconv.Atoi(cmp.Or(found[1], "7"))
+		step, _ := strconv.Atoi(cmp.Or(found[2], "1"))
+		for day := first; day <= 7; day += step {
+			days = append(days, strconv.Itoa(day%7))
+		}
+	}
+	fields[4] = strings.Join(days, ",")
+	return strings.Join(fields, " ")
+}
+
 func scheduleOf(p *jobs.Periodic) (*schedule, error) {
 	const want = `want minute, hour, day, month and weekday, such as "30 2 * * *", or one such as "@daily"`
 	if strings.Contains(p.Cron, "TZ=") || strings.HasPrefix(p.Cron, "@every") || len(p.Cron) > 255 {
 		return nil, fmt.Errorf("invalid cron %.40q (%s)", p.Cron, want)
 	}
-	parsed, err := cron.ParseStandard(p.Cron)
+	parsed, err := cron.ParseStandard(withSundayZero(p.Cron))
 	if err != nil {
 		return nil, fmt.Errorf("invalid cron %.40q: %w (%s)", p.Cron, err, want)
 	}

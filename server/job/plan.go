@@ -46,6 +46,9 @@ func (s *Service) PlanWithCopies(ctx context.Context, caller policy.Caller, spec
 		}
 		p = s.plan(rd, sub)
 		p.Copies = copied
+		if sub.isNew() {
+			p.Changes = Changes(caller, sub.present, sub.version)
+		}
 		sim.IgnoreIO() // slots wait for that
 		if err := s.rehearse(ctx, caller, sim, sub, p); err != nil && ctx.Err() == nil {
 			return err
@@ -65,9 +68,6 @@ func (s *Service) plan(rd state.Reader, sub *submission) *api.JobPlan {
 	p := &api.JobPlan{CheckIndex: sub.checkIndex(), Index: rd.Index(), Changes: []api.JobChange{},
 		Changed:       sub.isNew() || sub.old.Goal != jobs.Running || sub.version.RunsAtOnce(),
 		PeakInstances: used.Instances + needs.Instances, InstanceQuota: limits.Instances}
-	if sub.isNew() {
-		p.Changes = Changes(sub.present, sub.version)
-	}
 	if err := s.checkQuota(rd, &sub.job, needs); err != nil {
 		p.QuotaError = err.Error()
 	}

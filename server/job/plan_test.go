@@ -41,8 +41,9 @@ func TestPlanNamesChangesAndThePeak(t *testing.T) {
 		g := &spec.Groups[0]
 		g.Image, g.UserData, g.Metadata, g.Checks[0].Port = "next", "secret", map[string]string{"name": "x"}, 81
 		p = c.plan(alice, spec)
-		require.Equal(t, `[{web check "ready".port 80 81 none} {web image disk next rebuild} `+
-			`{web metadata.name  x in-place} {web user_data  sha256:2bb80d537b1da3e3 rebuild}]`, fmt.Sprint(p.Changes))
+		require.Equal(t, `[{web check "ready".port 80 81 none } {web image disk next rebuild } `+
+			"{web metadata.name  x in-place } {web user_data  sha256:2bb80d537b1da3e3 rebuild +secret\n}]",
+			fmt.Sprint(p.Changes))
 		require.Equal(t, []api.GroupPlan{{Name: "web", Rebuild: 4, Extra: 2}}, p.Groups)
 		require.Equal(t, []any{true, int64(6), int64(10)}, []any{p.Fits, p.PeakInstances, p.InstanceQuota})
 

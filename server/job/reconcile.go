@@ -367,7 +367,10 @@ func (s situation) judge() step {
 		}
 	}
 	next.status.State = jobs.SlotUnhealthy
-	next.status.Reason = cmp.Or(s.Health.Failure, "its host reports nothing of its checks")
+	next.status.Reason = cmp.Or(s.Health.Failure, silence(s.spec))
+	if s.Health.Failure == jobs.RunnerIsSilent { // the cause may be the host's, and the command may work
+		return next
+	}
 	if r.UnhealthyAfter == 0 || !s.elapsed(markOf("unhealthy", s.Slot, s.Health.Boot), r.UnhealthyAfter) ||
 		s.Health.Verdict != networks.Failing || s.Trial && s.deployment.Active() || s.busy() ||
 		s.ins.VM != instances.VMActive || !s.hostIs(instances.HostUp) {

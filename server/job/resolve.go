@@ -35,9 +35,14 @@ func (s *Service) resolve(ctx context.Context, caller policy.Caller, rd state.Re
 		known.resolve(in, &spec.Groups[i], g, cmp.Or(running.Group(g.Name), &jobs.Group{}))
 		if s.Neutron == nil {
 			checkNetworks(in, rd, caller, g)
+		} else if g.Program != nil {
+			in.add("", "commands and files do not work with an external Neutron")
 		} else if len(g.Checks) > 0 {
 			in.add("checks/0", "checks do not work with an external Neutron")
 		} else if err := s.nameDefaultGroups(ctx, caller, known, g); err != nil {
+			return out, nil, err
+		}
+		if err := s.resolveProgram(ctx, caller, rd, in, g, out.Batch); err != nil {
 			return out, nil, err
 		}
 	}
@@ -61,6 +66,10 @@ func checkNetworks(in scope, rd state.Reader, caller policy.Caller, g *jobs.Grou
 		}
 		if from := networks.GetNetwork(rd, n.FloatingFrom); from != nil && !network.ExternalFor(rd, caller, from) {
 			at.add("floating_ip", "network %.80q is not external", from.Name)
+		}
+		servesRunner := func(s *networks.Subnet) bool { return !s.NoDHCP && s.CIDR.Addr().Is4() }
+		if i == 0 && g.Program != nil && !slices.ContainsFunc(subnets, servesRunner) {
+			at.add("", "commands and files need an IPv4 subnet with DHCP on the first network")
 		}
 		if i == 0 && len(g.Checks) > 0 && !slices.ContainsFunc(subnets,
 			func(s *networks.Subnet) bool { return !s.NoDHCP }) {

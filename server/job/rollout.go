@@ -9,7 +9,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 )
 
@@ -218,11 +217,16 @@ func (o *rollout) updateFor(slot *jobs.Slot) *jobs.Change {
 	case slot.Found != nil || sameGuest(slot.Spec(o.rd), o.group):
 		class = d.inPlace() // it has drifted since the submission, so no plan has named the loss of its disks
 	}
+	if d.has("runner") && class < jobs.Replace { // its guest would not be what its version says
+		o.forbidden = slot.Name() + " needs a new instance to gain or lose its command and files: run the job"
+		return nil
+	}
 	if class > o.group.Update.Allow {
 		o.forbidden = fmt.Sprintf("%s needs a %s, and allow is %q", slot.Name(), class, o.group.Update.Allow)
 		return nil
 	}
 	c := o.changeFor(slot, o.version.Number, class)
+	c.Reloads = d.has("program")
 	c.Trial = c.Task != jobs.NoTask || slot.Task == jobs.TaskReplace ||
 		!slices.Equal(slot.Spec(o.rd).Checks, o.group.Checks)
 	return c
@@ -236,7 +240,7 @@ func (o *rollout) changes(m member) bool {
 	}
 	was := m.slot.Spec(o.rd)
 	return !reflect.DeepEqual(was.Template, o.group.Template) || !reflect.DeepEqual(was.Networks, o.group.Networks) ||
-		!slices.Equal(was.Volumes, o.group.Volumes)
+		!slices.Equal(was.Volumes, o.group.Volumes) || was.ProgramDigest() != o.group.ProgramDigest()
 }
 
 func (o *rollout) misplaced() map[int]bool {
@@ -299,7 +303,7 @@ func (o *rollout) extras() int {
 		if m.slot.State == jobs.SlotAvailable && !o.surplus(m) {
 			available++
 		}
-		disrupts := m.update != nil && m.update.Task >= jobs.TaskMove
+		disrupts := m.update != nil && m.update.Disrupts()
 		underway = underway || m.underway() || disrupts || m.slot.Trial && o.deployment.Active()
 		switch {
 		case disrupts && o.deploying():
@@ -377,12 +381,12 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 		return false
 	}
 	// A change in service takes no budget, but its guest may fail its checks.
-	risky := c.Trial && c.Task < jobs.TaskMove && len(o.group.Checks) > 0 && m.slot.State == jobs.SlotAvailable
-	if (risky && o.trials <= 0) || (c.Task >= jobs.TaskMove && !o.budgets.Take(m.slot)) {
+	risky := c.Trial && !c.Disrupts() && len(o.group.Checks) > 0 && m.slot.State == jobs.SlotAvailable
+	if (risky && o.trials <= 0) || (c.Disrupts() && !o.budgets.Take(m.slot)) {
 		return false
 	}
 	if err := o.check(m.slot, c); err != nil {
-		if c.Task >= jobs.TaskMove {
+		if c.Disrupts() {
 			o.budgets.Return(m.slot)
 		}
 		m.keepGuest(err)
@@ -410,8 +414,8 @@ func (o *rollout) check(slot *jobs.Slot, c *jobs.Change) error {
 	}
 	c.Task = task
 	h, needs := instances.GetHost(o.rd, instances.GetInstance(o.rd, slot.InstanceID).HostID), o.group.NeedsOfHost()
-	newNeeds := c.Slot.Version != slot.Version && needs != "" && slot.Spec(o.rd).NeedsOfHost() == ""
-	if newNeeds && max(task, slot.Task) < jobs.TaskReplace && h != nil && h.Format < fsm.FormatJobs {
+	newNeeds := c.Slot.Version != slot.Version && o.group.HostFormat() > slot.Spec(o.rd).HostFormat()
+	if newNeeds && max(task, slot.Task) < jobs.TaskReplace && h != nil && h.Format < o.group.HostFormat() {
 		o.wakeIn(maxRefusal) // the upgrade of a host does not wake a job
 		return conflict("%s", scheduler.TooOld+needs)
 	}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -30,6 +32,7 @@ var (
 	RuleDispatch = policy.Define("kilonova:jobs:dispatch", policy.MemberOrAdmin)
 	RuleOrder    = policy.Define("kilonova:jobs:deployment", policy.MemberOrAdmin)
 	RuleLog      = policy.Define("kilonova:jobs:log", policy.MemberOrAdmin)
+	RuleSource   = policy.Define("kilonova:jobs:source", policy.MemberOrAdmin)
 )
 
 // Options are the services that jobs use.
@@ -50,6 +53,9 @@ type Options struct {
 	Images    *image.Service
 	Transport func(region string) http.RoundTripper
 	Signer    Issuer
+	// Output reads the output of a command from the host of its guest. Objects keeps it when the guest goes.
+	Output  func(ctx context.Context, ins *instances.Instance, offset int64) (*jobs.Output, error)
+	Objects *objectstore.Store
 	// Policy has the rules in force; nil means the defaults.
 	Policy *policy.Live
 }

@@ -12,24 +12,44 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-var userDataHash = regexp.MustCompile(`^sha256:[0-9a-f]{16}$`)
+var shownHash = regexp.MustCompile(`^sha256:[0-9a-f]{16}$`)
 
-// sourceOf returns the JSON of a spec with hashes in place of user data, which readers must not see.
-func sourceOf(spec *api.JobSpec) []byte {
+// sourceOf returns the JSON of a spec with hashes in place of what readers must not see: user data, commands,
+// variables and the contents of files.
+func sourceOf(spec *api.JobSpec, salt string) []byte {
+	hash := func(salt, text string) string {
+		if text == "" {
+			return ""
+		}
+		return fmt.Sprintf("sha256:%.8x", sha256.Sum256([]byte(salt+text)))
+	}
 	shown := *spec
-	shown.Groups = slices.Clone(spec.Groups)
-	for i, g := range shown.Groups {
-		if sum := sha256.Sum256([]byte(g.UserData)); g.UserData != "" {
-			shown.Groups[i].UserData = fmt.Sprintf("sha256:%x", sum[:8])
+	shown.Groups, shown.Source = slices.Clone(spec.Groups), nil
+	for i := range shown.Groups {
+		g := &shown.Groups[i]
+		g.UserData = hash("", g.UserData) // as in the versions of earlier releases
+		if g.Command != nil {
+			g.Command = api.Command{hash(salt, commandText(g.Command))}
+		}
+		g.Env, g.Files = maps.Clone(g.Env), slices.Clone(g.Files)
+		for name, value := range g.Env {
+			g.Env[name] = hash(salt, value)
+		}
+		for n, f := range g.Files {
+			g.Files[n].OnChange = hash(salt, f.OnChange)
+			if f.Content != nil {
+				g.Files[n].Content = new(hash(salt, *f.Content))
+			}
 		}
 	}
 	text, _ := json.Marshal(shown) // it has only texts and numbers
 	return text
 }
 
-// Source returns the spec of a version as it was submitted, with hashes in place of user data.
+// Source returns the spec of a version as it was submitted, with the hashes of sourceOf.
 func Source(v *jobs.Version) (spec api.JobSpec) {
 	_ = json.Unmarshal(v.Source, &spec) // sourceOf has written it
 	return spec
@@ -37,7 +57,7 @@ func Source(v *jobs.Version) (spec api.JobSpec) {
 
 // Changes returns the differences between the files of two versions, and the names that mean something
 // else in the second. old may be nil.
-func Changes(old, v *jobs.Version) []api.JobChange {
+func Changes(caller policy.Caller, old, v *jobs.Version) []api.JobChange {
 	changes, before, after := []api.JobChange{}, attributes(old), attributes(v)
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
 	slices.SortFunc(keys, func(a, b attribute) int {
@@ -52,12 +72,15 @@ func Changes(old, v *jobs.Version) []api.JobChange {
 		if c.Old == c.New && was != nil {
 			c.Old, c.New = c.Old+meaning(was, key.name), c.New+meaning(is, key.name)
 		}
-		c.Class = classOf(key.name).String()
+		c.Class = classOf(key.name, was, is).String()
+		if strings.HasPrefix(key.name, "file ") && strings.HasSuffix(key.name, `"`) && c.Old != "" && c.New != "" {
+			continue // the block has only moved
+		}
 		if strings.HasPrefix(key.name, "volume ") && strings.HasSuffix(key.name, `"`) && c.Old != "" && c.New != "" {
 			c.Class = jobs.NoChange.String() // a slot finds its volumes by their names, in any order
 		}
 		if c.Old != c.New {
-			changes = append(changes, c)
+			changes = append(changes, detailed(caller, c, old, v))
 		}
 	}
 	return changes
@@ -73,16 +96,30 @@ func meaning(g *jobs.Group, name string) string {
 	case "key":
 		return fmt.Sprintf(" (sha256:%.8x)", sha256.Sum256([]byte(g.Template.PublicKey)))
 	}
+	for _, f := range g.Files() {
+		if name == fileAttribute(&f, "secret") {
+			return fmt.Sprintf(" (version %d)", f.SecretVersion)
+		}
+	}
 	return ""
 }
 
-// classOf returns the class of a change of an attribute such as `image` or `volume "data".size`.
-func classOf(name string) jobs.Class {
+// classOf returns the class of a change of an attribute such as `image` or `volume "data".size`. The groups are
+// nil for an attribute of the job.
+func classOf(name string, was, is *jobs.Group) jobs.Class {
 	block, rest, labelled := strings.Cut(name, " ")
+	block, _, _ = strings.Cut(block, ".")
+	switch ofProgram := slices.Contains([]string{"command", "user", "env", "file"}, block); {
+	case ofProgram && was.Template.Runner != is.Template.Runner:
+		return classes["runner"]
+	case ofProgram, name == "key" && is.Template.Runner:
+		return classes["program"]
+	case name == "config_drive" && is.Template.Runner:
+		return jobs.NoChange
+	}
 	if _, inner, ok := strings.Cut(rest, `".`); labelled && ok {
 		return classes[inner]
 	}
-	block, _, _ = strings.Cut(block, ".")
 	return classes[block]
 }
 
@@ -112,18 +149,18 @@ func flatten(all map[attribute]string, group, prefix string, block map[string]an
 	for key, value := range block {
 		list, _ := value.([]any)
 		inner, isBlock := value.(map[string]any)
-		isMap := prefix == "metadata." || prefix == "hints." || prefix == "parameterized.defaults."
+		isMap := prefix == "metadata." || prefix == "hints." || prefix == "env." || prefix == "parameterized.defaults."
 		switch {
-		case !isMap && (key == "name" || key == "attribute"):
+		case !isMap && (key == "name" || key == "attribute"), key == "path" && strings.HasPrefix(prefix, "file "):
 		case isBlock:
 			flatten(all, group, prefix+key+".", inner)
 		case len(list) > 0 && isObject(list[0]):
 			kind, seen := strings.TrimSuffix(strings.Replace(key, "ies", "y", 1), "s"), map[string]bool{}
 			for i, item := range list {
 				body, _ := item.(map[string]any)
-				label := fmt.Sprintf("%s %q", kind, cmp.Or(body["name"], body["attribute"]))
+				label := fmt.Sprintf("%s %q", kind, cmp.Or(body["name"], body["attribute"], body["path"]))
 				if seen[label] {
-					label = fmt.Sprintf("%s %d %q", kind, i+1, cmp.Or(body["name"], body["attribute"]))
+					label = fmt.Sprintf("%s %d %q", kind, i+1, cmp.Or(body["name"], body["attribute"], body["path"]))
 				}
 				seen[label], all[attribute{group, label}] = true, fmt.Sprint("block ", i+1)
 				flatten(all, group, label+".", body)

@@ -1,7 +1,9 @@
 package job
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -23,6 +27,7 @@ type submission struct {
 	job     jobs.Job
 	version *jobs.Version
 	groups  []*survey
+	renews  bool // only a secret; see Renew
 }
 
 // begin returns a submission for the job with a name, which has no version yet.
@@ -63,7 +68,11 @@ func (s *Service) prepare(ctx context.Context, caller policy.Caller, rd state.Re
 		top.add("type", "the type of a job cannot change (want `kilonova job stop -purge` first, or another name)")
 	}
 	if len(problems) == 0 {
-		err = s.check(ctx, caller, rd, top, sub, &jobs.Version{Spec: resolved, Source: sourceOf(spec)})
+		if slices.ContainsFunc(resolved.Groups, func(g jobs.Group) bool { return g.Program != nil }) {
+			sub.job.Salt = cmp.Or(sub.job.Salt, rand.Text())
+		}
+		v := &jobs.Version{Spec: resolved, Source: sourceOf(spec, sub.job.Salt), Text: (*jobs.Text)(spec.Source)}
+		err = s.check(ctx, caller, rd, top, sub, v)
 		for i, g := range sub.groups {
 			g.checkChange(top.block("group", i, g.Name), rd, sub)
 		}
@@ -77,9 +86,19 @@ func (s *Service) prepare(ctx context.Context, caller policy.Caller, rd state.Re
 // check gives a submission its version, and notes the groups whose instances Compute would refuse.
 func (s *Service) check(ctx context.Context, caller policy.Caller, rd state.Reader, top scope, sub *submission,
 	v *jobs.Version) error {
+	if len(v.SecretFiles()) > 0 { // its guests would hand them out
+		if err := caller.Authorize(RuleReadSecret, caller.Own()); err != nil {
+			return err
+		}
+	}
 	sub.version, sub.job.Counts = v, jobs.CountsAfter(rd, &sub.job, v)
 	for i := range v.Groups {
 		g := &v.Groups[i]
+		if strings.Contains(g.Name, "-") && !settings.Reached(rd, fsm.FormatOwners) {
+			top.block("group", i, g.Name).add("name", "a dash in the name needs all servers to be upgraded")
+		} else if err := jobs.CheckSlotNames(rd, sub.job.Key, v, g.Name); err != nil {
+			top.block("group", i, g.Name).add("name", "%v", err)
+		}
 		first := instanceOf(g, &jobs.Slot{Key: sub.job.Key, Group: g.Name})
 		_, err := s.Compute.PlanGroup(ctx, unprivileged(caller), rd, first, 1)
 		if structs.IsKind(err, structs.KindInvalid) {
@@ -138,9 +157,14 @@ func (sub *submission) isNew() bool {
 
 // request returns the command that commits the submission.
 func (sub *submission) request() *jobs.PutRequest {
+	if sub.renews {
+		return &jobs.PutRequest{Job: sub.job, Version: sub.version}
+	}
 	r := &jobs.PutRequest{Job: sub.job, Submit: !sub.version.Batch || sub.version.CopyOf == 0} // a revert starts no run
 	if sub.isNew() {
 		r.Version = sub.version
+	} else {
+		r.Text = sub.version.Text
 	}
 	for _, g := range sub.groups {
 		r.Drifted = append(r.Drifted, g.drifted...)

@@ -61,7 +61,7 @@ func surveyOf(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) *sur
 		if s.changed[class] = append(s.changed[class], slot); class > s.worst.class() {
 			s.worst = d
 		}
-		if class >= jobs.Resize {
+		if class >= jobs.Resize || d.has("program") {
 			disruptions++
 		}
 		drifted := len(Drift(rd, j, slot)) > 0 || broken[i] || (slot.Found != nil && class >= jobs.Rebuild)

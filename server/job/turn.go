@@ -59,6 +59,9 @@ func (k *keeper) turn(ctx context.Context, key jobs.Key) error {
 		resting: instances.AwaitedHost(rd) != nil, now: time.Now(), wall: k.Compute.Time().Time(),
 		before: old.since, since: m.since}
 	v.guard = k.newGuard(ctx, v, old.pauses, m.pauses)
+	if err := k.keepFailedLogs(ctx, v); err != nil {
+		k.logger.Warn("log of a failed version not kept", "project_id", j.ProjectID, "job", j.Job, "error", err)
+	}
 	d := v.reconcile()
 	steps := m.due(v, old, d.steps)
 	if v.wake > 0 {

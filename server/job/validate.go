@@ -15,6 +15,7 @@ import (
 // The limits of a spec.
 const (
 	MaxBytes          = 256 << 10 // in JSON
+	MaxSourceBytes    = 192 << 10 // beside that
 	maxGroups         = 32
 	maxNetworks       = 16  // of a group
 	maxSecurityGroups = 32  // of a network
@@ -28,7 +29,7 @@ const (
 
 var (
 	jobName     = regexp.MustCompile(`^[a-z][a-z0-9-]{0,29}$`)
-	groupName   = regexp.MustCompile(`^[a-z][a-z0-9]{0,15}$`)
+	groupName   = regexp.MustCompile(`^[a-z]([a-z0-9-]{0,14}[a-z0-9])?$`)
 	blockName   = regexp.MustCompile(`^[a-zA-Z0-9][\w.-]{0,29}$`)
 	placeholder = regexp.MustCompile(`{{ *(slot|job)\.\w* *}}`)
 )
@@ -94,7 +95,8 @@ func (s scope) number(field string, n, least, most int) int {
 // atMost returns the first blocks of a kind, and notes a problem if there are more.
 func atMost[T any](in scope, kind string, blocks []T, most int) []T {
 	if len(blocks) > most {
-		in.add("", "%d %s blocks are too many (want at most %d)", len(blocks), kind, most)
+		first := scope{in.all, in.block(kind, most, "").path, in.name} // of those past the limit
+		first.add("", "%d %s blocks are too many (want at most %d)", len(blocks), kind, most)
 	}
 	return blocks[:min(len(blocks), most)]
 }
@@ -121,6 +123,12 @@ func Sendable(spec *api.JobSpec) bool {
 }
 
 func sizeOf(spec *api.JobSpec) int {
-	text, _ := json.Marshal(spec) // it has only texts and numbers
+	bare := *spec
+	bare.Source = nil
+	return jsonSize(bare)
+}
+
+func jsonSize(v any) int {
+	text, _ := json.Marshal(v) // it has only texts and numbers
 	return len(text)
 }

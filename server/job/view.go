@@ -51,6 +51,13 @@ func (v *view) elapsed(m mark, d time.Duration) bool {
 	return left <= 0
 }
 
+// isNew reports whether the last turn has not asked for a condition.
+func (v *view) isNew(m mark) bool {
+	_, known := v.before[m]
+	v.since[m] = v.now
+	return !known
+}
+
 func (v *view) wakeIn(d time.Duration) {
 	if d > 0 && (v.wake == 0 || d < v.wake) {
 		v.wake = d
@@ -72,7 +79,7 @@ const (
 	confirmResize
 	revertResize
 	adjust  // makes the changes in place
-	collect // reads the console
+	collect // keeps the logs
 	remove
 	release // deletes volumes and external ports
 )
@@ -87,6 +94,8 @@ type step struct {
 	change  *difference
 	// aside marks an action whose refusal leaves the slot in service.
 	aside bool
+	// needsLog makes collect fail unless it has kept the logs.
+	needsLog bool
 	// rationed marks a repair of which a group has only a few at a time.
 	rationed bool
 	// withdraws says that the slot goes back to its Prior, instead of getting the status.
@@ -96,8 +105,9 @@ type step struct {
 	// placing says that its instance waits for a host, so the state does not show how much room is left.
 	placing bool
 
-	err error  // of the action
-	log []byte // that collect has read
+	err    error  // of the action
+	log    []byte // the end of a console that collect could not keep
+	logErr error  // why it could not
 }
 
 // decisions are all that follows for a job.

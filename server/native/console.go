@@ -4,6 +4,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/console"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -46,4 +47,15 @@ func (s *service) showRDPConsole(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	return &api.RDPConsole{Host: e.Host, Port: e.Port, Preconnection: e.Path}, nil
+}
+
+// openSSH admits a WebSocket to a guest's ssh. The session begins when this request has left the API.
+func (s *service) openSSH(r *httpapi.Request) (any, error) {
+	pass := console.PassOf(r.Context())
+	token, revoke, err := s.opts.Compute.OpenSSH(r.Context(), r.Caller, structs.InstanceID(r.Vars["id"]), pass != nil)
+	if err != nil {
+		return nil, err
+	}
+	pass.Token, pass.Revoke = token, revoke
+	return nil, nil
 }

@@ -1,11 +1,13 @@
 package native
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -186,7 +188,7 @@ func instancesMatching(r *httpapi.Request, source iter.Seq[*instances.Instance])
 	}
 }
 
-func showInstance(r *httpapi.Request) (any, error) {
+func (s *service) showInstance(r *httpapi.Request) (any, error) {
 	id := structs.InstanceID(r.Vars["id"])
 	if i := instances.GetInstance(r.Core.Stale(), id); i != nil && !r.Can(policy.SeeProject, policy.Target{
 		ProjectID: i.ProjectID}) {
@@ -205,6 +207,8 @@ func showInstance(r *httpapi.Request) (any, error) {
 	v.DeviceProperties = compute.DeviceProperties(i)
 	host := instances.GetHost(st, i.HostID)
 	v.Simulated = host != nil && host.Driver == "fake"
+	v.SSHTunnel = s.opts.Compute != nil && s.opts.Compute.OffersSSH(st, r.Caller, i)
+	v.Job = cmp.Or(jobs.SlotOf(st, i.ID), &jobs.Slot{}).Job
 	return v, nil
 }
 

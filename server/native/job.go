@@ -27,8 +27,11 @@ func (s *service) jobRoutes() []httpapi.Route {
 			Handler: listJobs},
 		{Method: get, Path: "/jobs/{name}", Rule: show, Query: jobQuery, Handler: inProject(s.showWithWarnings)},
 		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: partsQuery, Handler: inProject(listSlots)},
-		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: onlyParameter(projectParameter),
+		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: logQuery,
 			Handler: inProject(s.slotLog)},
+		{Method: get, Path: "/jobs/{name}/logs", Rule: show, Query: partsQuery, Handler: inProject(listKeptLogs)},
+		{Method: get, Path: "/jobs/{name}/source", Rule: job.RuleSource, Query: sourceQuery,
+			Handler: inProject(showSource)},
 		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: partsQuery, Handler: inProject(listVersions)},
 		{Method: get, Path: "/jobs/{name}/deployments", Rule: show, Query: partsQuery,
 			Handler: inProject(listDeployments)},
@@ -39,6 +42,7 @@ func (s *service) jobRoutes() []httpapi.Route {
 		{Method: put, Path: "/job-file", Rule: job.RulePlan, Query: noQuery, Body: jobFileSchema, Handler: s.parseJob},
 		jobAction("scale", job.RuleScale, s.scaleJob, "count"),
 		jobAction("revert", job.RuleRevert, s.revertJob),
+		jobAction("renew", job.RuleRun, s.renewJob, "secret"),
 		jobAction("restart", job.RuleRestart, s.restartJob),
 		jobAction("dispatch", job.RuleDispatch, s.dispatchJob),
 		{Method: http.MethodDelete, Path: "/jobs/{name}", Rule: job.RuleStop, Query: purgeQuery,
@@ -102,6 +106,8 @@ func formOf(t reflect.Type) map[string]any {
 	switch {
 	case t == reflect.TypeFor[api.Amount]():
 		return map[string]any{"type": []string{"string", "integer"}}
+	case t == reflect.TypeFor[api.Command]():
+		return map[string]any{"type": []string{"string", "array"}, "items": formOf(t.Elem())}
 	case t.Kind() == reflect.String || t == reflect.TypeFor[[]byte]():
 		return map[string]any{"type": "string"}
 	case t.Kind() == reflect.Bool:
@@ -242,7 +248,9 @@ func listSlots(r *httpapi.Request) (any, error) {
 
 func listVersions(r *httpapi.Request) (any, error) {
 	return listParts(r, "versions", jobs.Versions, func(v *jobs.Version) string { return fmt.Sprint(v.Number) },
-		func(st state.Reader, _ *jobs.Job, v *jobs.Version) *api.JobVersion { return viewVersion(st, v) })
+		func(st state.Reader, _ *jobs.Job, v *jobs.Version) *api.JobVersion {
+			return viewVersion(st, r.Caller, v)
+		})
 }
 
 func listDeployments(r *httpapi.Request) (any, error) {
@@ -255,11 +263,6 @@ func listDeployments(r *httpapi.Request) (any, error) {
 func listRuns(r *httpapi.Request) (any, error) {
 	return listParts(r, "runs", jobs.Runs, func(run *jobs.Run) string { return fmt.Sprint(run.Number) },
 		func(_ state.Reader, _ *jobs.Job, run *jobs.Run) *api.Run { return viewRun(run) })
-}
-
-func (s *service) slotLog(r *httpapi.Request) (any, error) {
-	out, err := s.opts.Jobs.Log(r.Context(), r.Caller, r.Vars["name"], r.Vars["slot"])
-	return api.SlotLog{Output: string(out)}, err
 }
 
 func specOf(r *httpapi.Request) (*api.JobSpec, error) {

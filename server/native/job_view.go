@@ -1,14 +1,17 @@
 package native
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 func viewJob(j *jobs.Job) *api.Job {
@@ -20,6 +23,7 @@ func viewJob(j *jobs.Job) *api.Job {
 func viewWholeJob(st state.Reader, j *jobs.Job) *api.Job {
 	v, version, available := viewJob(j), jobs.CurrentVersion(st, j), map[string]int{}
 	v.Index, v.Type, v.Slots, v.Status = st.Index(), "service", map[string]int{}, job.Status(st, j)
+	v.UserName = cmp.Or(identities.GetUser(st, j.Owner.UserID), &identities.User{}).Name
 	v.Rollout = viewMark(j.Rollout)
 	v.NextLaunch.Time = job.NextLaunch(j, version, time.Now())
 	if d := jobs.CurrentDeployment(st, j); d != nil {
@@ -91,14 +95,14 @@ func viewWholeSlot(st state.Reader, j *jobs.Job, s *jobs.Slot, admin bool) *api.
 	return v
 }
 
-func viewVersion(st state.Reader, v *jobs.Version) *api.JobVersion {
+func viewVersion(st state.Reader, caller policy.Caller, v *jobs.Version) *api.JobVersion {
 	out := &api.JobVersion{Version: v.Number, UserID: string(v.UserID), CreatedAt: stamp(v.CreatedAt), CopyOf: v.CopyOf,
 		Spec: job.Source(v), Changes: []api.JobChange{}}
 	if d := jobs.GetDeployment(st, v.Key, v.Number); d != nil {
 		out.Stable = d.Stable
 	}
 	if before := jobs.GetVersion(st, v.Key, v.Number-1); before != nil {
-		out.Changes = job.Changes(before, v)
+		out.Changes = job.Changes(caller, before, v)
 	}
 	return out
 }

@@ -173,6 +173,7 @@ func TestAccess(t *testing.T) {
 		{"/instances?project=p2", 401, 403, 200}, {"/instances/" + string(mine), 401, 200, 200},
 		{"/instances/" + string(other), 401, 404, 200}, {"/instances/nosuch", 401, 404, 404},
 		{"/instances/" + string(mine) + "/rdp", 401, 403, -1}, // needs Compute; see package command
+		{"/instances/" + string(mine) + "/ssh", 401, -1, -1},
 		{"/operations", 401, 200, 200}, {"/operations?all_projects", 401, 403, 200},
 		{"/operations?instance=" + string(other), 401, 200, 200}, {"/operations/" + opOf(mine), 401, 200, 200},
 		{"/operations/" + opOf(other), 401, 404, 200}, {"/operations/nosuch", 401, 404, 404},

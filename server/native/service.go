@@ -92,7 +92,7 @@ func Services(o Options) []*httpapi.Service {
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
-		s.inventoryRoutes()))
+		s.inventoryRoutes(), s.secretRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }
@@ -146,13 +146,15 @@ func (s *service) routes() []httpapi.Route {
 		{Method: get, Path: "/instances", Rule: user("kilonova:instances:list"), Query: instancesQuery,
 			Handler: s.listInstances},
 		{Method: get, Path: "/instances/{id}", Rule: user("kilonova:instances:show"), Query: showQuery,
-			Handler: showInstance},
+			Handler: s.showInstance},
 		{Method: http.MethodPost, Path: "/instances/{id}/consoles", Rule: ruleCreateConsole, Body: consoleSchema,
 			Handler: s.createConsole},
 		{Method: http.MethodDelete, Path: "/instances/{id}/consoles", Rule: ruleRevokeConsole,
 			Status: http.StatusNoContent, Handler: s.revokeConsoles},
 		{Method: http.MethodDelete, Path: "/instances/{id}/consoles/{console}", Rule: ruleRevokeConsole,
 			Status: http.StatusNoContent, Handler: s.revokeConsoles},
+		{Method: get, Path: "/instances/{id}/ssh", Rule: compute.RuleSSH, Query: noQuery, Handler: s.openSSH,
+			Status: http.StatusNoContent, Audited: true},
 		{Method: get, Path: "/instances/{id}/rdp", Rule: admin("kilonova:consoles:rdp"), Handler: s.showRDPConsole},
 		{Method: get, Path: "/operations", Rule: user("kilonova:operations:list"), Query: operationsQuery,
 			Handler: listOperations},

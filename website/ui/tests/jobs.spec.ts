@@ -41,6 +41,7 @@ test("a job goes from its file to promotion and revert", async ({ page, open, cl
   await expect(row(page, /shop-web-\d available/)).toHaveCount(2);
 
   await press(page, "Run a new version");
+  await page.reload(); // the servers have the text
   await page.getByLabel("Variables").fill("release=2");
   await expect(plan).toContainText("2 to change in place");
   await audit(page, "job-file");

@@ -597,6 +597,10 @@ export interface Instance {
   device_properties?: Record<string, string>;
   /** Simulated is set on a host of the fake driver, where no guest runs. Lists leave it out. */
   simulated?: boolean;
+  /** Job is the job whose slot has the instance. Lists leave it out. */
+  job?: string;
+  /** SSHTunnel says that the caller can reach the guest by /v1/instances/{id}/ssh. Lists leave it out. */
+  ssh_tunnel?: boolean;
 }
 
 /** Fault is the reason for an instance's error state. */
@@ -679,6 +683,8 @@ export interface Job {
   version: number;
   created_at: Time;
   updated_at: Time;
+  /** with the built-in Identity service */
+  user_name?: string;
   /** service or batch */
   type?: string;
   status?: string;
@@ -749,7 +755,7 @@ export interface JobVersion {
   stable: boolean;
   /** the version that a revert went back to */
   copy_of?: number;
-  /** with hashes in place of user data */
+  /** with hashes in place of user data, commands, env and files */
   spec: JobSpec;
   /** Changes are those since the version before, if the job still has it. */
   changes: JobChange[];
@@ -783,11 +789,6 @@ export interface Run {
   scheduled_at?: Time;
   created_at: Time;
   ended_at?: Time;
-}
-
-/** SlotLog is the end of the console of a slot's guest. */
-export interface SlotLog {
-  output: string;
 }
 
 /** ScaleRequest sets the number of slots of a group. Group may be "" if the job has only one. */
@@ -824,6 +825,24 @@ export interface DispatchRequest {
   idempotency_key?: string;
 }
 
+/** SlotLog is the output of a slot's command, or the end of its guest's console. */
+export interface SlotLog {
+  output: string;
+  instance_id?: string;
+  /** Offset is the number of bytes that the command has written up to the end of Output. A console has none. */
+  offset?: number;
+}
+
+/** KeptLog is a log that outlasts its guest: that of a slot in a run, or of one whose version has failed. */
+export interface KeptLog {
+  slot: string;
+  version: number;
+  instance_id: string;
+  /** bytes of output and console */
+  size: number;
+  created_at: Time;
+}
+
 /** JobPlan says what a submission would do. */
 export interface JobPlan {
   /** for RunPlannedJob */
@@ -856,6 +875,8 @@ export interface JobChange {
   new: string;
   /** none, in-place, resize, rebuild or replace */
   class: string;
+  /** Diff has the changed lines of a value that Old and New show as hashes, each after "-" or "+". Readers get none. */
+  diff?: string;
 }
 
 /** GroupPlan counts what would happen to the slots of a group. */
@@ -947,6 +968,18 @@ export interface JobSpec {
   periodic?: PeriodicSpec;
   parameterized?: ParameterizedSpec;
   groups: GroupSpec[];
+  source?: JobSource;
+}
+
+/** JobSource is the file that a JobSpec was made from. The cluster keeps it for members, and does not evaluate it. */
+export interface JobSource {
+  text?: string;
+  /** as for -var, without the sensitive ones */
+  variables?: Record<string, string>;
+  /** the sensitive ones that do not have their default */
+  omitted?: string[];
+  /** Sensitive has the hexadecimal SHA-256 of each text in the spec that plans and history must hide. */
+  sensitive?: string[];
 }
 
 /** PeriodicSpec starts runs of a batch job at the times of a cron expression. */
@@ -990,6 +1023,24 @@ export interface GroupSpec {
   update?: UpdateSpec;
   repair?: RepairSpec;
   batch?: BatchSpec;
+  command?: Command;
+  user?: string;
+  env?: Record<string, string>;
+  files?: FileSpec[];
+}
+
+/** Command is a program with its arguments. In JSON it may also be a text for ShellCommand. */
+export type Command = string[];
+
+/** FileSpec is a file in each guest of a group. It has either Content or Secret. */
+export interface FileSpec {
+  path: string;
+  content?: string;
+  secret?: string;
+  /** octal */
+  mode?: string;
+  owner?: string;
+  on_change?: string;
 }
 
 /** NetworkSpec gives each slot of a group a port on a network. */
@@ -1600,6 +1651,31 @@ export interface HistoryPoint {
   vcpus_claimed: number;
   memory_mib: number;
   memory_claimed_mib: number;
+}
+
+/** Secret is a value of a project, which jobs write to files in their guests. */
+export interface Secret {
+  name: string;
+  version: number;
+  /** who wrote that version */
+  user_id: string;
+  updated_at: Time;
+  /** that use it */
+  jobs: string[];
+  /** the jobs whose version names an older one */
+  outdated: string[];
+  /** only Client.Secret returns it */
+  value?: string;
+}
+
+/** SecretRequest has the value of a secret, of up to 64 KiB. */
+export interface SecretRequest {
+  value: string;
+}
+
+/** RenewRequest names the secret whose newest version a job is to get. */
+export interface RenewRequest {
+  secret: string;
 }
 
 /** Volume is a volume of the Block Storage API, and the state of its data. Events have only the fields

@@ -79,6 +79,9 @@ function Summary({ instance }: Props) {
     "Floating IPs": row?.floating.join(", "),
     Key: instance.key_name,
     Zone: instance.zone,
+    ...(instance.job && {
+      Job: <a href={`${href("jobs", instance.job)}?project=${instance.project_id}`}>{instance.job}</a>,
+    }),
     Host: host_id && <a href={href("capacity", host_id)}>{host}</a>,
     Power: instance.power_reason,
     Tags: instance.tags.join(", "),

@@ -119,11 +119,11 @@ export function askStop(job: Job) {
 }
 
 export async function showLog(job: Job, slot: string) {
-  const { output } = await get<SlotLog>(
-    `${jobPath(job.name)}/slots/${slot}/log${query({ project: otherProject(job) })}`,
+  const { output, offset } = await get<SlotLog>(
+    `${jobPath(job.name)}/slots/${slot}/log${query({ project: otherProject(job), tail: 5000 })}`,
   );
   show(
-    `Console of ${slot}`,
+    `${offset === undefined ? "Console" : "Output"} of ${slot}`,
     <>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
       <pre class="log" tabIndex={0}>

@@ -1,9 +1,9 @@
 // A job file, with its mistakes and its plan answered while one types.
 import { useState } from "preact/hooks";
 import { type Change, perform } from "../../api/change";
-import { ApiError, query, send } from "../../api/http";
+import { ApiError, get, query, send } from "../../api/http";
 import { put } from "../../api/rest";
-import type { GroupPlan, JobPlan, JobSpec, Problem } from "../../api/types";
+import type { GroupPlan, JobPlan, JobSource, JobSpec, Problem } from "../../api/types";
 import { counted } from "../../format";
 import { useLoad } from "../../live/load";
 import { go, href, parameter } from "../../router";
@@ -19,10 +19,22 @@ interface Source {
   text: string;
   /** Lines of the form NAME=VALUE. */
   variables: string;
+  /** The variables that had values which those lines lack. Their defaults must not take over unnoticed. */
+  needed: string[];
 }
 
-/** The files that this tab has run, by their jobs. The servers do not keep the text. */
-const sources = new Map<string, Source>();
+/** The file that a job was submitted with, or an empty one. */
+async function readSource(job: string): Promise<Source> {
+  const source: JobSource = job ? await get<JobSource>(`${jobPath(job)}/source`) : {};
+  const lines: string[] = [];
+  const needed = [...(source.omitted ?? [])];
+  for (const [name, value] of Object.entries(source.variables ?? {})) {
+    const line = `${name}=${value}`;
+    if (pairsOf(line)[name] === value) lines.push(line);
+    else needed.push(name);
+  }
+  return { text: source.text ?? "", variables: lines.join("\n"), needed };
+}
 
 const example = `job "example" {
   group "web" {
@@ -43,8 +55,10 @@ const example = `job "example" {
 
 const typingPause = 300;
 
-async function readPlan({ text, variables }: Source, signal: AbortSignal) {
+async function readPlan({ text, variables, needed }: Source, signal: AbortSignal) {
   await new Promise((resolve) => setTimeout(resolve, typingPause));
+  const missing = needed.filter((name) => text.includes(name) && !(name in pairsOf(variables)));
+  if (missing.length) throw new Error(`Give these variables their values again: ${missing.join(", ")}.`);
   const parse = put("/v1/job-file", { text, variables: pairsOf(variables) });
   const { name, job } = await send<{ name: string; job: JobSpec }>({ ...parse, signal });
   return { name, job, plan: await send<JobPlan>({ ...put(`${jobPath(name)}/plan`, job), signal }) };
@@ -126,7 +140,13 @@ function Plan({ name, plan }: Planned) {
 }
 
 export function JobFile() {
-  const [initial, setInitial] = useState(sources.get(parameter("job")) ?? { text: "", variables: "" });
+  const job = parameter("job");
+  const loaded = useLoad(() => readSource(job), [], [job]);
+  return <Await {...loaded}>{(submitted) => <Editor key={job} submitted={submitted} />}</Await>;
+}
+
+function Editor({ submitted }: { submitted: Source }) {
+  const [initial, setInitial] = useState(submitted);
   const [source, setSource] = useState(initial);
   const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({});
   const blank = !source.text.trim();
@@ -135,7 +155,7 @@ export function JobFile() {
 
   const type = ({ currentTarget }: { currentTarget: HTMLFormElement }) => {
     const values = new Values(currentTarget);
-    setSource({ text: values.text("text"), variables: values.text("variables") });
+    setSource({ ...source, text: values.text("text"), variables: values.text("variables") });
     setState({});
   };
   const fillExample = () => {
@@ -148,7 +168,6 @@ export function JobFile() {
     setState({ busy: true });
     try {
       await perform(submission(source, planned));
-      sources.set(planned.name, source);
       go(href("jobs", planned.name));
     } catch (failure) {
       setState({ error: failure });

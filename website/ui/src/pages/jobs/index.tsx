@@ -12,6 +12,17 @@ import { JobFile } from "./file";
 import { JobPage } from "./job";
 import { fileHref, filePage, JobState, otherProject, tables } from "./parts";
 
+function LastResult({ run, deployment }: Job) {
+  if (deployment?.reverts)
+    return (
+      <>
+        version {deployment.version - 1} failed, revert {deployment.status}
+      </>
+    );
+  const status = (run ?? deployment)?.status;
+  return status ? <JobState is={status} /> : null;
+}
+
 function JobList() {
   const everywhere = me().admin && parameter("projects") === "all";
   const loaded = useLoad(() => list<Job>(`/v1/jobs${query({ all_projects: everywhere })}`, "jobs"), tables, [
@@ -60,7 +71,7 @@ function JobList() {
                   .map(([state, n]) => `${n} ${state}`)
                   .join(", "),
               Version: ({ version }) => `${version}`,
-              Deployment: ({ deployment }) => deployment && <JobState is={deployment.status} />,
+              "Last result": (job) => <LastResult {...job} />,
               Changed: ({ updated_at }) => `${age(updated_at)} ago`,
             }}
           />

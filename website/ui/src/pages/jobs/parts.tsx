@@ -37,7 +37,7 @@ export const Differences = ({ changes }: { changes: JobChange[] }) => (
       <li key={`${change.group} ${change.attribute}`}>
         <code>
           {change.old ? (change.new ? "~" : "-") : "+"} {change.group || "job"} {change.attribute}
-          {change.attribute && !change.attribute.endsWith('"') && (
+          {change.attribute && !change.attribute.endsWith('"') && !change.diff && (
             <>
               : {change.old && <del>{change.old}</del>}
               {change.old && change.new && " → "}
@@ -46,6 +46,7 @@ export const Differences = ({ changes }: { changes: JobChange[] }) => (
           )}
         </code>{" "}
         {change.attribute && effects[change.class] && <small>({effects[change.class]})</small>}
+        {change.diff && <pre>{change.diff}</pre>}
       </li>
     ))}
   </ul>

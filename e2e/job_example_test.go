@@ -18,7 +18,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 )
 
-func example(name string) string { return "../examples/jobs/" + name + ".hcl" }
+// example returns a job file that the releases run too. Its images bring their programs.
+func example(name string) string { return "released-jobs/" + name + ".hcl" }
 
 // changedExample returns a copy of an example in which each old text is replaced by the new one after it.
 func changedExample(t *testing.T, name string, oldNew ...string) string {

@@ -85,6 +85,15 @@ func TestPurgeLeavesNoRow(t *testing.T) {
 	for i := range 22 { // more runs than a job keeps, so that only the keys of the first are left
 		c.do("alice", "PUT /v1/jobs/empty/dispatch", fmt.Sprintf(`{"idempotency_key": "%d"}`, i))
 	}
+	c.do("alice", "secret put db", "a password")
+	c.do("alice", "job run -", `job "logged" {
+		type = "batch"
+		group "g" {
+			flavor   = "own"
+			image    = "$image"
+			metadata = { fake_run = "0s" }
+		}
+	}`)
 	c.do("alice", "image copy -to RegionTwo $image", "")
 	c.do("alice", "POST /compute/v2.1/servers", `{"os:scheduler_hints": {"region": "RegionTwo"},
 		"server": {"name": "far", "flavorRef": "own", "imageRef": "$image", "networks": "none"}}`)

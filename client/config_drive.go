@@ -83,7 +83,7 @@ func (d configDrives) write(ctx context.Context, path string, ins *instances.Ins
 	return path, configdrive.Write(path, format, g.Drive(), ins.CreatedAt.Time())
 }
 
-// ensureToken returns the token of an instance's runner, which it makes if there is none.
+// ensureToken returns the token of an instance's runner. It creates the token on first use.
 func (d configDrives) ensureToken(id structs.InstanceID) (string, error) {
 	token, err := d.h.RunnerToken(id)
 	if token != "" || err != nil {

@@ -246,7 +246,7 @@ func slotCounts(j *api.Job) string {
 	return pick(counts == nil, "no slots", joined(counts))
 }
 
-// slotState returns the state of a slot for people. Nobody waits for a slot in a run to be available.
+// slotState returns the state of a slot as the CLI prints it: in a batch job, "available" reads "running".
 func slotState(batch bool, state string) string {
 	return pick(batch && state == "available", "running", state)
 }

@@ -38,7 +38,7 @@ func (s *Service) Serve(w http.ResponseWriter, r *http.Request, id structs.Insta
 		return structs.Errorf(structs.KindForbidden, "the request needs the token of the instance's runner")
 	}
 	g, query := s.guest(id), r.URL.Query()
-	// The output is in base64, because BusyBox ends a body at its first zero.
+	// The output is in base64, because BusyBox cuts a request's body off at the first NUL byte.
 	decoded := base64.NewDecoder(base64.StdEncoding, io.LimitReader(body, 2*maxPost))
 	data, err := io.ReadAll(io.LimitReader(decoded, maxPost))
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // ErrNoAnswer says that a tunnel has reached the guest's host, but not the guest.
 var ErrNoAnswer = errors.New("the guest does not answer at port 22")
 
-// Tunnel connects the input and the output to the WebSocket of a guest's ssh, until one side ends.
+// Tunnel relays the session's input and output to a guest's ssh port over a WebSocket, until one side closes.
 func (s *Session) Tunnel(ctx context.Context, address, token string, attempts int) error {
 	ws, err := s.dialTunnel(ctx, address, token, attempts)
 	if err != nil {

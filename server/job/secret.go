@@ -47,7 +47,7 @@ func (s *Service) PutSecret(ctx context.Context, caller policy.Caller, name stri
 	return err
 }
 
-// DeleteSecret deletes a secret of the caller's project. One that a job uses is KindConflict.
+// DeleteSecret deletes a secret of the caller's project. It fails with KindConflict while a job uses it.
 func (s *Service) DeleteSecret(ctx context.Context, caller policy.Caller, name string) error {
 	return s.change(ctx, caller, RuleWriteSecret, func(rd state.Reader) error {
 		_, err := jobs.FindSecret(rd, caller.ProjectID, name)
@@ -59,7 +59,7 @@ func (s *Service) DeleteSecret(ctx context.Context, caller policy.Caller, name s
 }
 
 // Renew submits a copy of a job's version with the newest version of a secret, and makes the caller its owner.
-// Nobody has seen a plan of that, so it corrects no drift, and carries no other deployment on.
+// The caller has approved no plan, so Renew neither corrects drift nor continues another deployment.
 func (s *Service) Renew(ctx context.Context, caller policy.Caller, name, secretName string) error {
 	return s.change(ctx, caller, RuleRun, func(rd state.Reader) error {
 		j, err := Find(rd, caller, name)

@@ -16,13 +16,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// guestImage returns the image that `make guest-image` builds, and builds it if it is outdated.
+// guestImage returns the test guest with ticks, and builds it if it is outdated.
 func guestImage(t *testing.T) string {
 	t.Helper()
-	dir, err := filepath.Abs("../build/guest-image")
+	dir, err := filepath.Abs("../build/ticking-guest")
 	require.NoError(t, err)
 	path := filepath.Join(dir, "disk.qcow2")
-	out, err := exec.Command("../scripts/guest-image/build", dir).CombinedOutput()
+	out, err := exec.Command("env", "KILONOVA_GUEST_TICKS=1", "../scripts/guest-image/build", dir).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return path
 }

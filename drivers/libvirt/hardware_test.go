@@ -72,8 +72,8 @@ func (w *workbench) plan(t *testing.T, request string) *domain.Plan {
 		require.NoError(t, w.owner.take(disk.Path))
 	}
 	if plan.Kernel != "" {
-		require.NoError(t, copyFile(filepath.Join("..", "..", "build", "guest-image", "kernel"), plan.Kernel))
-		require.NoError(t, copyFile(filepath.Join("..", "..", "build", "guest-image", "ramdisk"), plan.Ramdisk))
+		require.NoError(t, copyFile(filepath.Join(guestDir, "kernel"), plan.Kernel))
+		require.NoError(t, copyFile(filepath.Join(guestDir, "ramdisk"), plan.Ramdisk))
 	}
 	return plan
 }

@@ -31,8 +31,8 @@ func TestVhostUser(t *testing.T) {
 
 	// Without KVM, QEMU 7.2 crashes when a guest turns on MSI-X for such an interface.
 	spec.ImageProperties = map[string]string{"os_command_line": "root=LABEL=kilonova-root console=ttyS0 quiet pci=nomsi"}
-	built := filepath.Join("..", "..", "build", "guest-image")
-	spec.Kernel, spec.Ramdisk = &driver.Image{Path: built + "/kernel"}, &driver.Image{Path: built + "/ramdisk"}
+	spec.Kernel = &driver.Image{Path: filepath.Join(guestDir, "kernel")}
+	spec.Ramdisk = &driver.Image{Path: filepath.Join(guestDir, "ramdisk")}
 	spec.Interfaces = []driver.Interface{first}
 	h.create(spec)
 	l := logIn(t, h.Driver, spec.InstanceID)

@@ -98,6 +98,9 @@ func missingTools() string {
 	return ""
 }
 
+// guestDir has the test guest with ticks.
+const guestDir = "../../build/ticking-guest"
+
 func newTestBed() (*testBed, error) {
 	// Short, for the paths of unix sockets.
 	dir, err := os.MkdirTemp("/tmp", "klv")
@@ -106,8 +109,8 @@ func newTestBed() (*testBed, error) {
 	}
 	b := &testBed{dir: dir, image: filepath.Join(dir, "guest-image")}
 	root := filepath.Join("..", "..")
-	built, err := script(filepath.Join(root, "scripts", "guest-image", "build"),
-		filepath.Join(root, "build", "guest-image"))
+	built, err := script("env", "KILONOVA_GUEST_TICKS=1", filepath.Join(root, "scripts", "guest-image", "build"),
+		guestDir)
 	if err != nil {
 		return b, err
 	}

@@ -161,8 +161,6 @@ func newMetalRack(t *testing.T, w *wire, dir string) *metalRack {
 				ca_file       = %[5]q
 				poll_interval = "1s"
 				machines      = { %[6]s }
-
-				allow_boot_once = true
 			}
 		}`, dir, w.outside(), testbmc.Username, testbmc.Password, caFile, machines), 0o600))
 	t.Cleanup(func() {

@@ -150,14 +150,14 @@ func (b *bmc) powerOff(grace time.Duration) error {
 }
 
 // bootMedium starts the machine anew from the medium at url.
-func (b *bmc) bootMedium(url string, allowOnce bool) error {
+func (b *bmc) bootMedium(url string) error {
 	if err := b.powerOff(0); err != nil {
 		return err
 	}
 	if err := b.insertMedium(url); err != nil {
 		return fmt.Errorf("insert the medium: %w", err)
 	}
-	if err := b.selectCD(allowOnce); err != nil {
+	if err := b.selectCD(); err != nil {
 		return fmt.Errorf("set the boot device: %w", err)
 	}
 	return b.powerOn()

@@ -20,11 +20,6 @@ const (
 	overrideMode    = "BootSourceOverrideMode"
 )
 
-// errOnlyOnce refuses a choice for one boot. A firmware that restarts during its self-test may forget it,
-// and start the previous user's system. That can read the medium, so no secret tells the two apart.
-var errOnlyOnce = errors.New("the BMC selects the CD for one boot only, so the previous user's system could " +
-	"start and fake a wipe (want allow_boot_once, if you trust the users)")
-
 // allowedValues returns those of a property of Boot, or nil if the BMC does not say.
 func (b *bmc) allowedValues(property string) []any {
 	values, _ := b.details.Boot[property+"@Redfish.AllowableValues"].([]any)
@@ -32,9 +27,9 @@ func (b *bmc) allowedValues(property string) []any {
 }
 
 // selectCD makes the virtual CD drive the device of the next boot.
-func (b *bmc) selectCD(allowOnce bool) error {
+func (b *bmc) selectCD() error {
 	if b.madeBy("supermicro") && slices.Contains(b.allowedValues(overrideTarget), "UsbCd") {
-		return b.setBoot("UsbCd", allowOnce) // Cd is allowed too, but is a physical drive
+		return b.setBoot("UsbCd") // Cd is allowed too, but is a physical drive
 	}
 	if b.madeBy("dell") {
 		managers, err := b.managers()
@@ -45,11 +40,11 @@ func (b *bmc) selectCD(allowOnce bool) error {
 			// Cd is known to mean the virtual drive only in these versions of iDRAC 9.
 			standard := strings.HasPrefix(m.FirmwareVersion, "6.") || strings.HasPrefix(m.FirmwareVersion, "7.")
 			if !standard && m.importTarget() != "" {
-				return b.selectDellCD(m, allowOnce)
+				return b.selectDellCD(m)
 			}
 		}
 	}
-	return b.setBoot("Cd", allowOnce)
+	return b.setBoot("Cd")
 }
 
 // selectDisk makes the disk the device of the next boot.
@@ -61,21 +56,17 @@ func (b *bmc) selectDisk() error {
 	if boot[overrideTarget] == "Hdd" && boot[overrideEnabled] == "Continuous" {
 		return nil
 	}
-	const allowOnce = true
-	return b.setBoot("Hdd", allowOnce)
+	return b.setBoot("Hdd")
 }
 
 // setBoot chooses the boot device, if possible until further notice.
-func (b *bmc) setBoot(target string, allowOnce bool) (err error) {
+func (b *bmc) setBoot(target string) error {
 	durations := b.allowedValues(overrideEnabled)
 	if len(durations) == 0 || slices.Contains(durations, "Continuous") {
-		err = b.override(target, "Continuous")
+		err := b.override(target, "Continuous")
 		if statusOf(err) == 0 {
 			return err
 		}
-	}
-	if !allowOnce {
-		return errors.Join(errOnlyOnce, err)
 	}
 	return b.override(target, "Once")
 }
@@ -135,10 +126,7 @@ const dellBootCD = `<SystemConfiguration><Component FQDD="%s">` +
 	`<Attribute Name="ServerBoot.1#BootOnce">Enabled</Attribute>` +
 	`<Attribute Name="ServerBoot.1#FirstBootDevice">VCD-DVD</Attribute></Component></SystemConfiguration>`
 
-func (b *bmc) selectDellCD(m *manager, allowOnce bool) error {
-	if !allowOnce {
-		return errOnlyOnce
-	}
+func (b *bmc) selectDellCD(m *manager) error {
 	header, err := headerOf(b.client.Post(m.importTarget(), object{"ShareParameters": object{"Target": []string{"ALL"}},
 		"ImportBuffer": fmt.Sprintf(dellBootCD, html.EscapeString(m.ID))}))
 	if err != nil {

@@ -25,7 +25,7 @@ type config struct {
 	Password           string             `json:"password"`
 	CAFile             string             `json:"ca_file"`
 	InsecureSkipVerify bool               `json:"insecure_skip_verify"`
-	AllowBootOnce      bool               `json:"allow_boot_once"`
+	ShareMachines      bool               `json:"share_machines"`
 	PollInterval       settings.Duration  `json:"poll_interval"`
 	BootTimeout        settings.Duration  `json:"boot_timeout"`
 	WriteTimeout       settings.Duration  `json:"write_timeout"`

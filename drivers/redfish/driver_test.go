@@ -52,7 +52,6 @@ func runConformance(t *testing.T, profile testbmc.Profile) {
 	conformance.Run(t, func(t testing.TB) *conformance.Harness {
 		l := newLabOf(t, profile)
 		l.settings["poll_interval"] = "1s"
-		l.settings["allow_boot_once"] = true
 		l.set("url", l.bmc.URL+"/redfish/v1/Systems/1")
 		l.set("disk_gib", testbmc.DiskGiB) // the suite wants a whole inventory at once, before any boot
 		return &conformance.Harness{Config: l.json(), OneGuest: true, Timeout: time.Minute,

@@ -165,6 +165,11 @@ func (d *Driver) fingerprint() *driver.Fingerprint {
 		f.Attributes[driver.AttributeMAC], f.Attributes["model"] = h.mac(), h.Model
 	}
 	check := driver.HostCheck{Name: "wiped", Passed: true, Text: "the disks have no data of an earlier instance"}
+	if project := d.record.reservedFor(d.config); project != "" {
+		f.Attributes[driver.AttributeReservedFor] = project
+		check.Text = fmt.Sprintf("reserved for the project %s, whose system could fake a wipe; to free the machine, "+
+			"set share_machines, or create the file %s", project, d.permissionPath(d.record.System))
+	}
 	if why := d.unwiped(); why != "" {
 		check = driver.HostCheck{Name: check.Name, Text: why, Blocks: driver.AbilityInstances}
 	}

@@ -95,6 +95,8 @@ func (d *Driver) step(b *bmc, refusals *int) (err error) {
 		return d.observe(b, r.Guest)
 	case r.Stage == stageAvailable && r.Wiped.Disks == 0 && d.hardware().DiskGiB == 0 && b.isOff():
 		return d.repeatWipe(0) // an earlier release has kept no inventory, and the BMC needs a boot to name it
+	case r.Stage == stageAvailable && r.Project != "":
+		return d.enroll(b)
 	case r.Stage != stageWiping && r.Stage != stageDeploying:
 		return nil
 	case r.Stage == stageWiping && r.Job.Result == resultOK && !r.Job.Checked:
@@ -120,11 +122,11 @@ func (d *Driver) step(b *bmc, refusals *int) (err error) {
 	return d.finish(b, "the medium has not called within boot_timeout; the machine's screen may show why")
 }
 
-// enroll begins the first wipe of a machine that is off, if the operator has allowed that. The permission
-// is a file and no setting, so that it is used once and cannot outlast the record.
+// enroll begins the wipe of a new or reserved machine that is off, if the operator has allowed that. The
+// permission is a file and no setting, so that it is used once and cannot outlast the record.
 func (d *Driver) enroll(b *bmc) error {
 	system := b.system.UUID
-	if host := d.server.hostOf(system); host != "" {
+	if host := d.server.hostOf(system); host != "" && host != d.settings().name {
 		return fmt.Errorf("the BMC has the machine of the host %s (want another url)", host)
 	}
 	if !b.isOff() { // it may be in use
@@ -136,7 +138,10 @@ func (d *Driver) enroll(b *bmc) error {
 		return err
 	}
 	defer d.poke()
-	return d.update(func(r *record) { r.System, r.Stage = system, stageWiping })
+	return d.update(func(r *record) {
+		r.System, r.Stage = system, stageWiping
+		r.Project = ""
+	})
 }
 
 // observe notes that a guest was switched on or off by others.
@@ -176,7 +181,7 @@ func (d *Driver) boot(b *bmc) error {
 	if err != nil {
 		return err
 	}
-	if err := b.bootMedium(jobURL(c, token)+"/"+mediumFile, c.AllowBootOnce); err != nil {
+	if err := b.bootMedium(jobURL(c, token) + "/" + mediumFile); err != nil {
 		return err
 	}
 	return d.update(func(r *record) {

@@ -74,6 +74,7 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 	defer cancel()
 	_ = d.leave(brief, stageUnknown, stageWiping) // the stage is checked below
 	err := d.with(ctx, &spec.InstanceRef, func(r record) error {
+		project := r.reservedFor(d.settings())
 		switch g := r.Guest; {
 		case g.InstanceID == spec.InstanceID && g.Hidden:
 			return d.deploy(ctx, spec)
@@ -84,6 +85,8 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 				g.OperationID)
 		case r.Stage != stageAvailable:
 			return driver.Errorf(driver.KindExhausted, "the machine is not available: its state is %q", r.Stage)
+		case project != "" && project != spec.ProjectID:
+			return driver.Errorf(driver.KindExhausted, "the machine is reserved for another project")
 		}
 		return d.deploy(ctx, spec)
 	})
@@ -136,6 +139,7 @@ func (d *Driver) deploy(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.update(func(r *record) {
 		r.enter(stageDeploying)
 		r.Guest, r.Job = g, job{Image: spec.Image.Path}
+		r.Project = spec.ProjectID
 	})
 }
 
@@ -205,6 +209,10 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 		}
 		if !req.DestroyDisks {
 			return d.update(func(r *record) { r.Guest.Hidden = true })
+		}
+		// A permission from before this wipe must not end the reservation.
+		if err := os.RemoveAll(d.permissionPath(r.System)); err != nil {
+			return err
 		}
 		defer d.poke()
 		return errors.Join(d.update(func(r *record) { r.enter(stageWiping) }),

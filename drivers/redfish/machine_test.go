@@ -225,7 +225,8 @@ func (l *lab) stop() {
 
 func (l *lab) spec(image string) *driver.InstanceSpec {
 	return &driver.InstanceSpec{InstanceRef: driver.InstanceRef{InstanceID: "i1", OperationID: "create", Generation: 1},
-		VCPUs: 1, MemoryMiB: 256, RootGiB: 1, PowerOn: true, Image: &driver.Image{Path: l.file(image), Format: "raw"}}
+		ProjectID: "shop", VCPUs: 1, MemoryMiB: 256, RootGiB: 1, PowerOn: true,
+		Image: &driver.Image{Path: l.file(image), Format: "raw"}}
 }
 
 // await returns the first fingerprint that has the text in its state, health or check.

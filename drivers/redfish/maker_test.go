@@ -2,7 +2,6 @@ package redfish
 
 import (
 	"maps"
-	"slices"
 	"testing"
 	"time"
 
@@ -11,9 +10,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/redfish/testbmc"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
-
-// bootOnce has the makers that select the CD for one boot.
-var bootOnce = []string{"lenovo", "dell10"}
 
 func TestMakers(t *testing.T) {
 	t.Parallel()
@@ -24,7 +20,6 @@ func TestMakers(t *testing.T) {
 			t.Parallel()
 			l := newLabOf(t, profile)
 			l.https = name == "dell10" // its ETags depend on the transport
-			l.settings["allow_boot_once"] = slices.Contains(bootOnce, name)
 			inventory := l.start().await("available").Inventory
 			l.stop()
 			l.log.Reset() // a new machine of HPE is unhealthy until it boots
@@ -62,23 +57,10 @@ func TestRefusedShutdownCutsThePower(t *testing.T) {
 	require.False(t, l.machine.Running())
 }
 
-func TestBootOnceNeedsPermission(t *testing.T) {
-	t.Parallel()
-	for _, name := range bootOnce {
-		l := newLabOf(t, testbmc.Profiles[name]).start()
-		require.Contains(t, l.await("clean failed").Checks[0].Text, "want allow_boot_once")
-		require.Equal(t, "old data", l.machine.content())
-		l.settings["allow_boot_once"] = true
-		require.NoError(t, l.configure())
-		l.await("available")
-	}
-}
-
 func TestFailedTaskStartsNothing(t *testing.T) {
 	t.Parallel()
 	for state, status := range map[string]string{"Exception": "Warning", "Completed": "Critical"} {
 		l := newLabOf(t, testbmc.Profiles["dell10"])
-		l.settings["allow_boot_once"] = true
 		l.bmc.FailTasks(state, status, "cannot import")
 		require.Contains(t, l.start().await("clean failed").Checks[0].Text, "cannot import")
 		require.False(t, l.machine.Running())

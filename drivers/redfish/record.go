@@ -1,6 +1,7 @@
 package redfish
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,11 +38,26 @@ type record struct {
 	// The records of earlier releases lack these.
 	Hardware hardware `json:"hardware,omitzero"`
 	Wiped    wiped    `json:"wiped,omitzero"`
+	Project  string   `json:"project,omitempty"` // of the last instance; see reservedFor
 }
 
 // enter begins a stage, and keeps only what is known of the machine itself.
 func (r *record) enter(s stage) {
-	*r = record{System: r.System, Stage: s, Hardware: r.Hardware, Wiped: r.Wiped}
+	*r = record{System: r.System, Stage: s, Hardware: r.Hardware, Wiped: r.Wiped, Project: r.Project}
+}
+
+// unknownProject stands for that of an instance whose record does not name it.
+const unknownProject = "unknown"
+
+// reservedFor returns the only project whose instances may have the machine, or "".
+//
+// No wipe can be proved. If the firmware skips the CD, the last user's system starts instead, reads
+// the medium, and can do all that the medium does, but stay. No secret tells the two apart.
+func (r *record) reservedFor(c *config) string {
+	if c.ShareMachines {
+		return ""
+	}
+	return r.Project
 }
 
 // wiped is what the last complete wipe has erased.
@@ -118,7 +134,8 @@ func (r *record) status() *driver.InstanceStatus {
 
 func (d *Driver) recordPath() string { return filepath.Join(d.dir, "record.json") }
 
-// permissionPath is that of the file by which the operator allows the first wipe of a system.
+// permissionPath is that of the file by which the operator allows the first wipe of a system,
+// or ends its reservation.
 func (d *Driver) permissionPath(system string) string { return filepath.Join(d.dir, "erase-"+system) }
 
 // drivePath is that of the driver's copy of the config drive, which exists during a deployment.
@@ -134,6 +151,9 @@ func readRecord(path string) (r record, err error) {
 	}
 	if err != nil {
 		return r, fmt.Errorf("read %s: %w", path, err)
+	}
+	if r.Guest.InstanceID != "" {
+		r.Project = cmp.Or(r.Project, unknownProject)
 	}
 	return r, nil
 }

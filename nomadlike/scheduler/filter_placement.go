@@ -89,15 +89,27 @@ func (placementCapacity) applies(*query) bool { return true }
 func (placementCapacity) pass(q *query, h *candidate) bool {
 	r := q.needs(h.host.ID)
 	return r.VCPUs <= h.free.VCPUs && r.MemoryMiB <= h.free.MemoryMiB && r.DiskGiB <= h.free.DiskGiB &&
-		!h.taken() && (!h.adjusted && q.extras == nil || q.inventoryRefuses(h) == "")
+		!h.taken() && !h.reservedAgainst(q) && (!h.adjusted && q.extras == nil || q.inventoryRefuses(h) == "")
 }
 
 // taken reports whether the host is bare metal and has its instance.
 func (h *candidate) taken() bool { return h.bareMetal && h.instances > 0 }
 
+// reservedAgainst reports whether the host is bare metal that only another project may use.
+func (h *candidate) reservedAgainst(q *query) bool {
+	if !h.bareMetal {
+		return false
+	}
+	project := h.host.Attributes[instances.AttributeReservedFor]
+	return project != "" && project != string(q.ProjectID)
+}
+
 func (placementCapacity) why(q *query, h *candidate) string {
 	if h.taken() {
 		return "another instance has the machine"
+	}
+	if h.reservedAgainst(q) {
+		return "the machine is reserved for another project"
 	}
 	if why := q.inventoryRefuses(h); why != "" {
 		return why

@@ -33,8 +33,12 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 		// INVARIANT: for hosts that are not exceptions, a filter that is named here reads only the kind and
 		// the candidate. Or Cache.refresh follows the other data that it reads.
 		switch f := l.filter.(type) {
-		case placementCapacity, computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
+		case computeFilter, computeCapabilitiesFilter, metricsFilter, ioOpsFilter,
 			numInstancesFilter, aggregateIoOps, aggregateNumInstances, antiAffinityFilter, pciPassthroughFilter:
+		case placementCapacity:
+			if q.bareMetal { // a machine may be reserved for a project
+				needs = appendString(append(needs, 'b'), string(q.ProjectID))
+			}
 		case networkFilter:
 			needs = strconv.AppendBool(strconv.AppendBool(append(needs, 'r'), q.Services != ""), q.EC2)
 			needs = strconv.AppendBool(needs, q.Restriction != "")

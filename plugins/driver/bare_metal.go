@@ -11,4 +11,7 @@ const (
 	AttributeMAC = "mac_address"
 	// AttributeProvisionState is the task_state in /os-baremetal-nodes, such as "available".
 	AttributeProvisionState = "provision_state"
+	// AttributeReservedFor, if set, is the id of the only project whose instances the scheduler places on
+	// the host. Create must refuse others too, because the scheduler may not know the value yet.
+	AttributeReservedFor = "reserved_for_project"
 )

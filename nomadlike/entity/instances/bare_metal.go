@@ -11,6 +11,7 @@ import (
 const (
 	TraitBareMetal          = "CUSTOM_BARE_METAL"
 	AttributeProvisionState = "provision_state"
+	AttributeReservedFor    = "reserved_for_project"
 )
 
 // BareMetal reports whether the host is a machine that runs one instance, without a hypervisor.

@@ -167,8 +167,8 @@ func (d *Driver) fingerprint() *driver.Fingerprint {
 	check := driver.HostCheck{Name: "wiped", Passed: true, Text: "the disks have no data of an earlier instance"}
 	if project := d.record.reservedFor(d.config); project != "" {
 		f.Attributes[driver.AttributeReservedFor] = project
-		check.Text = fmt.Sprintf("reserved for the project %s, whose system could fake a wipe; to free the machine, "+
-			"set share_machines, or create the file %s", project, d.permissionPath(d.record.System))
+		f.Attributes[driver.AttributeReservationCure] = "set share_machines, or disable the host, create the file " +
+			d.permissionPath(d.record.System) + " and watch the wipe on the machine's screen"
 	}
 	if why := d.unwiped(); why != "" {
 		check = driver.HostCheck{Name: check.Name, Text: why, Blocks: driver.AbilityInstances}

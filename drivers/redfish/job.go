@@ -95,7 +95,7 @@ func (d *Driver) step(b *bmc, refusals *int) (err error) {
 		return d.observe(b, r.Guest)
 	case r.Stage == stageAvailable && r.Wiped.Disks == 0 && d.hardware().DiskGiB == 0 && b.isOff():
 		return d.repeatWipe(0) // an earlier release has kept no inventory, and the BMC needs a boot to name it
-	case r.Stage == stageAvailable && r.Project != "":
+	case r.Stage == stageAvailable:
 		return d.enroll(b)
 	case r.Stage != stageWiping && r.Stage != stageDeploying:
 		return nil
@@ -122,8 +122,9 @@ func (d *Driver) step(b *bmc, refusals *int) (err error) {
 	return d.finish(b, "the medium has not called within boot_timeout; the machine's screen may show why")
 }
 
-// enroll begins the wipe of a new or reserved machine that is off, if the operator has allowed that. The
-// permission is a file and no setting, so that it is used once and cannot outlast the record.
+// enroll begins the wipe of a new or available machine that is off, if the operator has allowed that. That
+// ends a reservation. The permission is a file and no setting, so that it is used once and cannot outlast
+// the record.
 func (d *Driver) enroll(b *bmc) error {
 	system := b.system.UUID
 	if host := d.server.hostOf(system); host != "" && host != d.settings().name {

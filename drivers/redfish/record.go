@@ -152,7 +152,9 @@ func readRecord(path string) (r record, err error) {
 	if err != nil {
 		return r, fmt.Errorf("read %s: %w", path, err)
 	}
-	if r.Guest.InstanceID != "" {
+	// An earlier release has kept neither the hardware nor the project of the last instance.
+	unfinished := r.Hardware.System == "" && (r.Stage == stageWiping || r.Stage == stageWipeFailed)
+	if unfinished || r.Guest.InstanceID != "" {
 		r.Project = cmp.Or(r.Project, unknownProject)
 	}
 	return r, nil

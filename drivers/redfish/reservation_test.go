@@ -26,15 +26,18 @@ func TestMachineStaysWithItsProject(t *testing.T) {
 	l.await("available")
 	require.NoError(t, l.lend("i1", "shop"))
 
-	f := l.start().await("reserved for the project shop")
+	f := l.start().await("available")
 	require.Equal(t, "shop", f.Attributes[driver.AttributeReservedFor])
-	require.True(t, f.Checks[0].Passed)
+	require.Contains(t, f.Attributes[driver.AttributeReservationCure], "erase-"+l.bmc.UUID())
 	require.ErrorIs(t, l.lend("i2", "bank"), driver.ErrExhausted)
 	require.NoError(t, l.lend("i3", "shop"))
 
-	l.allowWipe(l.dir, "m1")
-	f = l.await("available  the disks have no data")
-	require.NotContains(t, f.Attributes, driver.AttributeReservedFor)
+	for again := range 2 { // the operator may have missed the first boot
+		l.allowWipe(l.dir, "m1")
+		require.NoError(t, l.d.poll(t.Context(), new(int)))
+		require.NotContains(t, l.await("available").Attributes, driver.AttributeReservedFor)
+		l.machine.with(func() { require.Equal(t, 6+again, l.machine.boots) })
+	}
 	require.NoError(t, l.lend("i4", "bank"))
 	require.ErrorIs(t, l.lend("i5", "shop"), driver.ErrExhausted, "the permission is used once")
 }
@@ -68,17 +71,4 @@ func TestSharedMachine(t *testing.T) {
 	l.settings["share_machines"] = false
 	require.NoError(t, l.configure())
 	require.ErrorIs(t, l.lend("i3", "shop"), driver.ErrExhausted)
-}
-
-func TestInstanceOfAnEarlierReleaseReserves(t *testing.T) {
-	t.Parallel()
-	l := newLab(t).start()
-	l.await("available")
-	spec := l.spec("a system")
-	spec.ProjectID = "" // as in the records of those releases
-	_, err := l.d.Create(t.Context(), spec)
-	require.NoError(t, err)
-	l.start().destroy(spec)
-	l.await("available")
-	require.ErrorIs(t, l.lend("i2", "bank"), driver.ErrExhausted)
 }

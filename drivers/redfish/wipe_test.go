@@ -186,7 +186,9 @@ func TestReleasedJobEndsWithoutBootID(t *testing.T) {
 
 func (l *lab) writeRecord(fields string) {
 	text := fmt.Appendf(nil, `{"system":%q,%s}`, l.bmc.UUID(), fields)
-	require.NoError(l.t, os.WriteFile(filepath.Join(l.dir, "machines", "m1", "record.json"), text, 0o600))
+	dir := filepath.Join(l.dir, "machines", "m1")
+	require.NoError(l.t, os.WriteFile(filepath.Join(dir, "record.json"), text, 0o600))
+	require.NoError(l.t, os.RemoveAll(filepath.Join(dir, "erase-"+l.bmc.UUID()))) // the first wipe has used it
 }
 
 func TestReleasedMediumWipesAgainForMoreDisks(t *testing.T) {
@@ -243,6 +245,7 @@ func TestReleasedRecords(t *testing.T) {
 			}
 			f := l.await("available")
 			require.True(t, f.Healthy, f.HealthDescription)
+			require.Equal(t, c.record != available, f.Attributes[driver.AttributeReservedFor] == unknownProject)
 			l.machine.with(func() { require.Equal(t, c.wipes, l.machine.boots) })
 		})
 	}

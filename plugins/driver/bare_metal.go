@@ -14,4 +14,6 @@ const (
 	// AttributeReservedFor, if set, is the id of the only project whose instances the scheduler places on
 	// the host. Create must refuse others too, because the scheduler may not know the value yet.
 	AttributeReservedFor = "reserved_for_project"
+	// AttributeReservationCure tells the operator how to end that reservation.
+	AttributeReservationCure = "reservation_cure"
 )

@@ -111,3 +111,19 @@ func TestOlderHostsGetNoRestrictedNetworks(t *testing.T) {
 	w.put(&upgraded)
 	require.Equal(t, h.ID, place(true).HostID)
 }
+
+// One cache sees a slot with checks, and then one with a command.
+func TestOlderHostGetsNoProgram(t *testing.T) {
+	t.Parallel()
+	w, cache, h := newWorld(), NewCache(), hostNo(1)
+	h.Format = fsm.FormatJobs
+	w.put(h)
+	w.write(func(tx *state.Txn) { networks.PutAgent(tx, &networks.Agent{HostID: h.ID}) })
+	checked, program := small(1), small(1)
+	checked.JobNeeds, checked.JobFormat = "checks", fsm.FormatJobs
+	program.JobNeeds, program.JobFormat = "commands", fsm.FormatOwners
+	require.Equal(t, h.ID, w.scheduler(t, cache).Place([]Request{checked})[0].HostID)
+	p := w.scheduler(t, cache).Place([]Request{program})[0]
+	require.Empty(t, p.HostID)
+	require.Contains(t, p.Explanation.Refused[0].Example, TooOld+"commands")
+}

@@ -67,9 +67,10 @@ type monitor struct {
 	cancel   context.CancelFunc
 	results  []result // by check
 	reported string   // the failure in the last report
-	// started is closed when the guest runs its program. The other checks wait for that, because the program of
-	// the version before could pass them.
-	started chan struct{}
+	// released is closed when the guest runs its program, or its runner is silent. The other checks wait for that,
+	// so that their failures do not hide a better reason.
+	released chan struct{}
+	release  func() // closes it once
 }
 
 // result is the state of one check. It is unchecked until it passes, or fails often enough.
@@ -176,9 +177,10 @@ func (c *Checker) start(m *monitor) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	m.cancel, c.monitors[m.id] = cancel, m
 	booting := m.member.Verdict != networks.Passing
-	m.started = make(chan struct{})
+	m.released = make(chan struct{})
+	m.release = sync.OnceFunc(func() { close(m.released) })
 	if m.member.Checks[0].Program == "" {
-		close(m.started)
+		m.release()
 	}
 	for i, check := range m.member.Checks {
 		c.tasks.Go(func() { c.run(ctx, m, &m.results[i], check, booting) })
@@ -189,7 +191,7 @@ func (c *Checker) start(m *monitor) {
 func (c *Checker) run(ctx context.Context, m *monitor, r *result, check networks.Check, booting bool) {
 	if booting && check.Program == "" {
 		select {
-		case <-m.started:
+		case <-m.released:
 		case <-ctx.Done():
 		}
 	}
@@ -200,6 +202,7 @@ func (c *Checker) run(ctx context.Context, m *monitor, r *result, check networks
 	}
 	for wait.Sleep(ctx, pause) {
 		began := time.Now()
+		early := booting && check.Program == "" && c.awaitsProgram(m)
 		limited, cancel := context.WithTimeout(ctx, check.Timeout)
 		failure, err := c.probe(limited, m.Target, check)
 		cancel()
@@ -208,6 +211,8 @@ func (c *Checker) run(ctx context.Context, m *monitor, r *result, check networks
 			return
 		case err != nil:
 			c.logger.Debug("cannot run a check", "instance_id", m.InstanceID, "check", check.Name, "error", err)
+		case early && failure == "": // the program of the version before could have passed
+			c.reset(m, r)
 		default:
 			c.record(m, r, check, failure)
 			booting = booting && failure != ""
@@ -219,13 +224,28 @@ func (c *Checker) run(ctx context.Context, m *monitor, r *result, check networks
 	}
 }
 
+// awaitsProgram reports whether the guest has yet to run the program of its version.
+func (c *Checker) awaitsProgram(m *monitor) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return m.member.Checks[0].Program != "" && !m.results[0].passed
+}
+
+// reset makes a check unchecked.
+func (c *Checker) reset(m *monitor, r *result) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	*r = result{}
+	c.review(m)
+}
+
 func (c *Checker) record(m *monitor, r *result, check networks.Check, failure string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if check.Program != "" && (failure == "" || failure == jobs.RunnerIsSilent) {
+		m.release()
+	}
 	if failure == "" {
-		if check.Program != "" && !r.passed {
-			close(m.started)
-		}
 		*r = result{passed: true}
 	} else if check.Program != "" {
 		r.failure = failure
@@ -240,9 +260,10 @@ func (c *Checker) record(m *monitor, r *result, check networks.Check, failure st
 func (m *monitor) news() (failure string, due bool) {
 	verdict := networks.Passing
 	for _, r := range m.results {
-		if failure == "" || failure == jobs.RunnerIsSilent { // any other says more, and leads to a repair
-			failure = cmp.Or(r.failure, failure)
+		if failure == jobs.RunnerIsSilent && r.failure != "" { // silence alone leads to no repair
+			failure += "; " + r.failure
 		}
+		failure = cmp.Or(failure, r.failure)
 		if !r.passed {
 			verdict = networks.Unchecked
 		}

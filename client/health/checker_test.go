@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -149,6 +150,33 @@ func TestNewGuestOrChecksBeginAfresh(t *testing.T) {
 			g.answer("ready", "")
 			g.expect(t, time.Second, "")
 		}
+	})
+}
+
+func TestSilentRunnerHidesNoFailure(t *testing.T) {
+	inRig(t, func(t *testing.T, g *rig) {
+		g.answer("ready", "?")
+		g.answer("sql", "no route")
+		g.edit(func(m *networks.Member) {
+			m.Checks[0] = networks.Check{Name: "ready", Program: "v2", Interval: time.Second, Timeout: time.Second}
+			m.Verdict = networks.Unchecked
+		})
+		g.expect(t, time.Minute)
+		lastReport := func() string {
+			batches, _ := g.pass(5 * time.Second)
+			require.NotEmpty(t, batches)
+			g.verdict(networks.Failing)
+			return batches[len(batches)-1][0].Failure
+		}
+		g.answer("ready", jobs.RunnerIsSilent)
+		require.Equal(t, jobs.RunnerIsSilent+"; check sql: no route", lastReport(), "a guest that hangs")
+		g.answer("sql", "")
+		require.Equal(t, jobs.RunnerIsSilent, lastReport(), "the version before still serves")
+		g.answer("sql", "?")
+		g.answer("ready", "")
+		g.expect(t, 5*time.Second)
+		g.answer("sql", "")
+		require.Empty(t, lastReport())
 	})
 }
 

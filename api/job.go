@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -185,8 +186,11 @@ func (c *Client) RunPlannedJob(ctx context.Context, spec *JobSpec, checkIndex st
 func (c *Client) putJob(ctx context.Context, path string, query url.Values, spec *JobSpec, out any) error {
 	err := c.putWith(ctx, jobPath(spec.Name)+path, query, spec, out)
 	unknown := IsStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "'source' was unexpected")
-	if spec.Source == nil || len(spec.Source.Sensitive) > 0 || !unknown {
+	if spec.Source == nil || !unknown {
 		return err
+	}
+	if len(spec.Source.Sensitive) > 0 {
+		return fmt.Errorf("sensitive variables need newer servers: %w", err)
 	}
 	bare := *spec
 	bare.Source = nil

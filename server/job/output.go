@@ -70,6 +70,9 @@ func (s *Service) liveLog(ctx context.Context, caller policy.Caller, rd state.Re
 	}
 	l.Offset = &o.Offset
 	ins := instances.GetInstance(rd, slot.InstanceID)
+	if ins != nil && ins.VM == instances.VMShelvedOffloaded {
+		return l, conflict("the instance of slot %s is shelved, and sends its log when it runs again", slot.Name())
+	}
 	if ins == nil || ins.Deleted() || ins.HostID == "" {
 		return l, nil
 	}

@@ -45,6 +45,9 @@ func (s *Service) collect(ctx context.Context, rd state.Reader, st *step) error 
 // after an error.
 func (s *Service) keepLog(ctx context.Context, rd state.Reader, slot *jobs.Slot) (console []byte, err error) {
 	ins := instances.GetInstance(rd, slot.InstanceID)
+	if ins != nil && ins.VM == instances.VMShelvedOffloaded {
+		return nil, errors.New("the instance is shelved")
+	}
 	if ins == nil || ins.Deleted() || ins.HostID == "" {
 		return nil, nil
 	}

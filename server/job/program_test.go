@@ -12,10 +12,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
@@ -224,6 +226,74 @@ func TestInterruptedRunsKeepTheirOutput(t *testing.T) {
 		require.NoError(t, c.Stop(c.ctx, alice, "shop", api.StopOptions{}))
 		c.pass(time.Minute)
 		require.Equal(t, "sum", c.logOf("shop-web-1-1", api.LogOptions{}))
+	})
+}
+
+func TestRevertedResizeEndsTheAttempt(t *testing.T) {
+	withRunners(t, func(t *testing.T, c *cloud) {
+		c.run(withCommand(batchOf(1, api.BatchSpec{}), "sum"))
+		ins := c.instance(0)
+		require.NoError(t, c.Compute.Resize(c.ctx, alice, ins.ID, "4", ""))
+		c.pass(time.Second)
+		c.stop() // the report below comes before the next turn
+		require.NoError(t, c.Compute.RevertResize(c.ctx, alice, ins.ID))
+		host := instances.GetHost(c.core.Stale(), c.instance(0).HostID)
+		propose(c, commands.JobHealth, &commands.HealthRequest{HostID: host.ID, Epoch: host.Epoch,
+			Reports: []commands.HealthReport{{InstanceID: ins.ID}}})
+		_, err := guestdata.ProgramOf(c.core.Stale(), ins)
+		require.Error(t, err, "the disk from before the resize does not know that the command has started")
+		c.lead()
+		c.pass(time.Minute)
+		require.Contains(t, c.slots()[0].Reason, "resize was reverted")
+	})
+}
+
+func TestLogOfAShelvedRunIsMarkedAsMissing(t *testing.T) {
+	withRunners(t, func(t *testing.T, c *cloud) {
+		c.run(withCommand(batchOf(1, api.BatchSpec{}), "sum"))
+		require.NoError(t, c.Compute.Shelve(c.ctx, alice, c.instance(0).ID))
+		c.pass(time.Minute)
+		_, err := c.Log(c.ctx, alice, "shop", "shop-web-1-0", api.LogOptions{})
+		require.ErrorContains(t, err, "is shelved")
+		c.pass(runnerDeadline)
+		require.Contains(t, c.logOf("shop-web-1-0", api.LogOptions{}), "could not be kept")
+	})
+}
+
+func TestWindowsGetsNoProgram(t *testing.T) {
+	withRunners(t, func(t *testing.T, c *cloud) {
+		propose(c, images.ImageUpsert, &images.ImageUpsertRequest{Create: true, Image: images.Image{
+			ID: "00000000-0000-4000-8000-0000000000aa", Name: "windows", Status: images.ImageActive, Size: 1,
+			Visibility: "public", DiskFormat: "raw", Properties: map[string]string{"os_type": "Windows"}}})
+		spec := withCommand(shopOf(1), "serve")
+		spec.Groups[0].Image = "windows"
+		require.ErrorContains(t, c.submit(alice, spec), "need Linux")
+	})
+}
+
+func TestOldestLogsMakeRoom(t *testing.T) {
+	withRunners(t, func(t *testing.T, c *cloud) {
+		c.run(withCommand(shopOf(0), "serve"))
+		keep := func(name string, age structs.Time, mib int64) (kept []string) {
+			w, err := c.Objects.Create(c.ctx, 1)
+			require.NoError(t, err)
+			defer w.Close()
+			_, err = w.Write([]byte(name))
+			require.NoError(t, err)
+			data, err := w.Spread(c.ctx)
+			require.NoError(t, err)
+			data.Size = mib << 20
+			propose(c, jobs.LogKeep, &jobs.KeptLog{Key: shop, Version: 1, Slot: name, Data: data,
+				InstanceID: structs.InstanceID(name), CreatedAt: c.Compute.Time() - age})
+			for l := range jobs.KeptLogs(c.core.Stale(), shop) {
+				kept = append(kept, l.Slot)
+			}
+			return kept
+		}
+		keep("b", 3, 512)
+		require.Equal(t, []string{"a", "b"}, keep("a", 2, 512))
+		require.Equal(t, []string{"a", "c"}, keep("c", 1, 1))
+		require.EqualValues(t, 2, objects.BlobCount(c.core.Stale()))
 	})
 }
 

@@ -37,6 +37,9 @@ func RecordHealth(tx *state.Txn, host structs.HostID, id structs.InstanceID, boo
 	if s == nil || ins == nil || ins.HostID != host || s.Health.Boot != boot || s.Health == h {
 		return
 	}
+	if s.Run > 0 && s.Health.Verdict == networks.Failing { // an interrupted attempt must not go on
+		return
+	}
 	s.change(tx, func(s *Slot) {
 		if s.Health = h; failure != "" && s.Guest == GuestHealthy {
 			s.Guest = GuestRunning

@@ -64,12 +64,12 @@ func (s *Slot) GuestVersion(r state.Reader) *Version {
 // GuestSpec returns the slot's group in its GuestVersion.
 func (s *Slot) GuestSpec(r state.Reader) *Group { return s.GuestVersion(r).Group(s.Group) }
 
-// LoseDisk fails the attempt of an instance in a run with a command, whose new disk would not know that the command
-// has started.
+// LoseDisk fails the attempt of an instance in a run with a command, whose new or earlier disk would not know that
+// the command has started.
 func LoseDisk(tx *state.Txn, id structs.InstanceID) {
 	s := SlotOf(tx, id)
 	if s != nil && s.Spec(tx).Program != nil {
-		Interrupt(tx, id, "its instance was rebuilt or evacuated")
+		Interrupt(tx, id, "its instance was rebuilt or evacuated, or a resize was reverted")
 	}
 }
 

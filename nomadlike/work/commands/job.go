@@ -14,7 +14,7 @@ func trackBoot(tx *state.Txn, op *instances.Operation) {
 	if Boots(op) {
 		jobs.Booting(tx, op.InstanceID)
 	}
-	if op.Kind == instances.OpRebuild || op.Kind == instances.OpEvacuate {
+	if op.Kind == instances.OpRebuild || op.Kind == instances.OpEvacuate || op.Kind == instances.OpRevertResize {
 		jobs.LoseDisk(tx, op.InstanceID)
 	}
 	if op.Kind == instances.OpRebuild || (op.Kind == instances.OpEvacuate && op.Status == instances.OpSucceeded) {

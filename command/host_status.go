@@ -181,15 +181,13 @@ func hostDetails(h *api.Host) [][2]string {
 	if h.Network != nil {
 		network = *h.Network
 	}
-	return [][2]string{
+	rows := [][2]string{
 		{"ID", h.ID}, {"Name", h.Name}, {"Zone", h.Zone}, {"Status", hostState(h)}, {"Status reason", h.StatusReason},
 		{"Status since", moment(h.StatusAt.Time)},
 		{"Disabled reason", h.DisabledReason}, {"RPC address", h.Addr}, {"Agent version", h.AgentVersion},
 		{"Lease epoch", fmt.Sprint(h.Epoch)}, {"Fences itself", pick(h.SelfFences, "yes", "no")},
 		{"Fenced", fenceText(h.Fence)}, {"Attestation", attestationText(h.Attestation)},
 		{"Takes instances", pick(h.Schedulable, "yes", "no: "+h.UnschedulableWhy)},
-		{"Reserved for project", h.Attributes[driver.AttributeReservedFor]},
-		{"To free it", h.Attributes[driver.AttributeReservationCure]},
 		{"Driver", h.Driver}, {"Driver health", h.DriverHealth}, {"Hypervisor", h.HypervisorType},
 		{"CPU", strings.TrimSpace(h.CPU.Vendor + " " + h.CPU.Model)},
 		{"Architectures", strings.Join(h.Architectures, ", ")},
@@ -200,4 +198,9 @@ func hostDetails(h *api.Host) [][2]string {
 		{"Instances", fmt.Sprint(h.Instances)}, {"Traits", strings.Join(h.Traits, " ")},
 		{"Registered", moment(h.CreatedAt.Time)}, {"Updated", moment(h.UpdatedAt.Time)},
 	}
+	if project := h.Attributes[driver.AttributeReservedFor]; project != "" {
+		rows = append(rows, [2]string{"Only for project", project},
+			[2]string{"To free it", h.Attributes[driver.AttributeReservationCure]})
+	}
+	return rows
 }

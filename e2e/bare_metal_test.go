@@ -274,6 +274,7 @@ func TestBareMetal(t *testing.T) {
 
 	r.openstack("server delete m1 m2 third") // --wait ends silently at the first server that is in ERROR
 	r.awaitWiped()
+	require.Regexp(t, `Only for project += \w+.*\nTo free it += .*/m1/erase-`, r.kilonova("host", "status", "m1"))
 	require.Equal(t, own, r.openstack("port show -f value -c mac_address m1"))
 	log, err := os.ReadFile(filepath.Join(r.agent.dir, "client", "plugins", "redfish.log"))
 	require.NoError(t, err)

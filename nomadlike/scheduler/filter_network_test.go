@@ -115,7 +115,8 @@ func TestOlderHostsGetNoRestrictedNetworks(t *testing.T) {
 // One cache sees a slot with checks, and then one with a command.
 func TestOlderHostGetsNoProgram(t *testing.T) {
 	t.Parallel()
-	w, cache, h := newWorld(), NewCache(), hostNo(1)
+	w, h := newWorld(), hostNo(1)
+	cache := NewCache()
 	h.Format = fsm.FormatJobs
 	w.put(h)
 	w.write(func(tx *state.Txn) { networks.PutAgent(tx, &networks.Agent{HostID: h.ID}) })

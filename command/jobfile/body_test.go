@@ -49,6 +49,7 @@ func TestHints(t *testing.T) {
 	for text, want := range map[string]string{
 		jobWith("", `task "t" {}`):                  "Put command, env and file blocks into the group.",
 		jobWith("", "update { max_parallel = 1 }"):  "max_unavailable",
+		jobWith("", "meta_required = []"):           "Use required",
 		jobWith("", `network "${var.x}" {}`):        "block dynamic",
 		jobWith(`variable "x" { default = a }`, ""): "needs quotes",
 		jobWith(small, ""):                          `stdin:3,1: invalid value of variable "x": Less.`,

@@ -28,7 +28,13 @@ var counterparts = map[string]string{
 	"datacenters":  `Use constraint "zone" in a group.`,
 	"namespace":    "A job belongs to the project of your login.",
 	"meta":         "Use env or metadata in a group.",
+	"update":       "Put it into each group.",
 	"dynamic":      "Only `kilonova job run` expands it, in a job.",
+
+	"meta_required":    "Use required in the block parameterized.",
+	"prohibit_overlap": "That is the default; overlap = true allows it.",
+	"crons":            "Use cron, with one expression.",
+	"meta_optional":    "Use defaults in the block parameterized.",
 }
 
 // hint returns what to add to a message of HCL about a common mistake, or "".

@@ -12,7 +12,7 @@ import (
 
 func init() {
 	register(func() *definition {
-		c := &instanceCopy{}
+		c := &instanceCopy{instanceSSH: instanceSSH{prefersTunnel: true}}
 		return &definition{name: "instance cp", usage: "[options] SOURCE... TARGET", min: 2, max: -1, agent: true,
 			synopsis: "Copy files to or from a guest", flags: c.flags, run: c.run, complete: complete.PredictFiles("*"),
 			prose: "Runs scp, and connects as `kilonova instance ssh` does. Either the sources or the target are " +
@@ -21,31 +21,13 @@ func init() {
 	})
 }
 
-// sshFlags is instanceSSH for the commands that take the options of ssh as flags.
-type sshFlags struct {
-	instanceSSH
-	own []string
-}
-
-func (c *sshFlags) flags(set *flag.FlagSet) {
-	c.instanceSSH.flags(set)
-	c.prefersTunnel = true
-	for name, text := range map[string]string{"i": "`FILE` with the private key",
-		"o": "An option of ssh, `NAME=VALUE`. May be given several times"} {
-		set.Func(name, text, func(value string) error {
-			c.own = append(c.own, "-"+name, value)
-			return nil
-		})
-	}
-}
-
 type instanceCopy struct {
-	sshFlags
+	instanceSSH
 	recursive, legacy bool
 }
 
 func (c *instanceCopy) flags(set *flag.FlagSet) {
-	c.sshFlags.flags(set)
+	c.instanceSSH.flags(set)
 	set.BoolVar(&c.recursive, "r", false, "Copy directories")
 	set.BoolVar(&c.legacy, "no-sftp", false, "Use the old protocol of scp, for a guest without SFTP")
 }
@@ -66,11 +48,11 @@ func (c *instanceCopy) run(ctx context.Context, s *session, paths []string) erro
 	if err != nil {
 		return err
 	}
-	options, address, err := c.prepare(ctx, s, q, from+to, c.own)
+	options, address, err := c.prepare(ctx, s, q, from+to, nil)
 	if err != nil {
 		return err
 	}
-	args := slices.Concat(c.own, options, pick(c.recursive, []string{"-r"}, nil), pick(c.legacy, []string{"-O"}, nil),
+	args := slices.Concat(options, pick(c.recursive, []string{"-r"}, nil), pick(c.legacy, []string{"-O"}, nil),
 		[]string{"--"})
 	for _, path := range paths {
 		name := instanceOfPath(path)

@@ -36,6 +36,7 @@ type instanceSSH struct {
 	attempts      int
 	seconds       int
 	tunnel        bool
+	own           []string // arguments for ssh, from the flags
 	// prefersTunnel does not try a fixed address, which may be that of another machine here.
 	prefersTunnel bool
 }
@@ -47,6 +48,13 @@ func (c *instanceSSH) flags(set *flag.FlagSet) {
 	set.BoolVar(&c.tunnel, "tunnel", false, "Connect through the API, without trying the guest's address")
 	set.IntVar(&c.attempts, "attempts", 120, "`NUMBER` of attempts to connect, a second apart")
 	set.IntVar(&c.seconds, "connect-timeout", 10, "`SECONDS` after which an attempt without an answer fails")
+	for name, text := range map[string]string{"i": "`FILE` with the private key",
+		"o": "An option of ssh, `NAME=VALUE`. May be given several times"} {
+		set.Func(name, text, func(value string) error {
+			c.own = append(c.own, "-"+name, value)
+			return nil
+		})
+	}
 }
 
 func (c *instanceSSH) run(ctx context.Context, q *request) error {
@@ -57,10 +65,10 @@ func (c *instanceSSH) run(ctx context.Context, q *request) error {
 	return runSSH(ctx, q.session, q.connection, "ssh", slices.Concat(options, []string{address.String()}, q.args[1:]))
 }
 
-// prepare returns the options and the address with which ssh or scp reach an instance. own has the user's
-// arguments for ssh.
+// prepare returns the options and the address with which ssh or scp reach an instance. more has the user's
+// arguments for ssh beside the flags.
 func (c *instanceSSH) prepare(ctx context.Context, s *session, q *connection, name string,
-	own []string) (options []string, address netip.Addr, err error) {
+	more []string) (options []string, address netip.Addr, err error) {
 	in, err := q.computeAPI()
 	if err != nil {
 		return nil, address, err
@@ -83,8 +91,9 @@ func (c *instanceSSH) prepare(ctx context.Context, s *session, q *connection, na
 	if !address.IsValid() {
 		return nil, address, errors.New("the instance has no address" + pick(c.network == "", "", " on that network"))
 	}
+	options = slices.Clone(c.own) // ssh takes the first value of an option
 	set := func(name string, value any) { options = append(options, "-o", fmt.Sprint(name, "=", value)) }
-	config := readSSHConfig(ctx, address, own)
+	config := readSSHConfig(ctx, address, slices.Concat(c.own, more))
 	checking, tunnel := config["stricthostkeychecking"], c.tunnel
 	offered := native.SSHTunnel && c.network == "" && checking != "true"
 	switch {
@@ -96,7 +105,8 @@ func (c *instanceSSH) prepare(ctx context.Context, s *session, q *connection, na
 		tunnel = true
 	default:
 		s.notef("Waiting for %s.%s", address, pick(floating, "", " If it is out of reach, `kilonova floating-ip "+
-			"create -instance "+instance.text("id")+"` adds an address."))
+			"create -instance "+instance.text("id")+"` adds an address. -tunnel connects through the API, or says "+
+			"why it cannot."))
 	}
 	if tunnel {
 		proxy, err := c.proxyCommand(s, instance.text("id"))

@@ -8,7 +8,7 @@ import (
 
 func init() {
 	register(func() *definition {
-		c := &sshFlags{}
+		c := &instanceSSH{prefersTunnel: true}
 		return &definition{name: "job exec", usage: "[options] JOB SLOT [-- COMMAND...]", min: 2, max: -1, agent: true,
 			synopsis: "Run a command in the guest of a slot", flags: c.flags, run: c.runInSlot,
 			prose: "Runs a command with its arguments as they are, or a shell, and connects as `kilonova instance " +
@@ -18,7 +18,7 @@ func init() {
 	})
 }
 
-func (c *sshFlags) runInSlot(ctx context.Context, s *session, args []string) error {
+func (c *instanceSSH) runInSlot(ctx context.Context, s *session, args []string) error {
 	q, err := s.connect(ctx)
 	if err != nil {
 		return err
@@ -33,10 +33,10 @@ func (c *sshFlags) runInSlot(ctx context.Context, s *session, args []string) err
 	if slots[0].InstanceID == "" {
 		return fmt.Errorf("slot %s is %s, and has no instance", slots[0].Name, slots[0].State)
 	}
-	options, address, err := c.prepare(ctx, s, q, slots[0].InstanceID, c.own)
+	options, address, err := c.prepare(ctx, s, q, slots[0].InstanceID, nil)
 	if err != nil {
 		return err
 	}
 	command := pick(len(args) > 2, []string{shellWords(args[2:])}, nil)
-	return runSSH(ctx, s, q, "ssh", slices.Concat(c.own, options, []string{"--", address.String()}, command))
+	return runSSH(ctx, s, q, "ssh", slices.Concat(options, []string{"--", address.String()}, command))
 }

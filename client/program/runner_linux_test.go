@@ -235,7 +235,8 @@ func TestServiceFollowsItsVersions(t *testing.T) {
 	l.start()
 	l.awaitCheck("")
 	l.await("the new host has the log", func() bool {
-		return regexp.MustCompile(`^start 1\nreload 2\nstop\nkilonova: .*\nstart 3\n$`).MatchString(l.output())
+		const want = `^start 1\nreload 2\nkilonova: the job has changed.*\nstop\nkilonova: .*\nstart 3\n$`
+		return regexp.MustCompile(want).MatchString(l.output())
 	})
 
 	l.source.Made, l.source.Restored = 1, true

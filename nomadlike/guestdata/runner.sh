@@ -245,6 +245,7 @@ fetch() { # replaces the program
 apply() { # brings the guest to the program; after a failure, state says why
 	place_key && place_files || return
 	if ! same $program/sum $run/sum; then
+		! alive child || say "the job has changed, so the command is stopped"
 		stop_command
 		[ -f $program/batch ] || rm -f "$result"
 		pause=0 next_start=0 life=starting
@@ -371,7 +372,7 @@ role_spool() { # copies the pipe to the log; dd writes each block as soon as it 
 		for last in "$log"/1*; do :; done
 		if [ -f "$last" ]; then end=$((${last##*/} + $(wc -c <"$last"))); else end=$zero; fi
 		if [ -n "$full" ]; then # the next file is in memory
-			say "the guest's disk is full, and some output is missing" >"$run/spill/$end" &&
+			{ echo && say "the guest's disk is full, and some output is missing"; } >"$run/spill/$end" &&
 				ln -sf "$run/spill/$end" "$log/$end" || dd if=$run/pipe of=/dev/null bs=65536 count=16
 		fi
 		full=

@@ -3,7 +3,9 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -102,13 +104,28 @@ func (f *workSite) exec(code int, key, slot, script string) string {
 
 func (f *workSite) awaitOutput(text string) (out string) {
 	f.t.Helper()
-	eventually(f.t, 15*time.Minute, text, func() (err error) {
-		if out, err = f.tryCLI("job", "logs", "work"); err == nil && !strings.Contains(out, text) {
+	eventually(f.t, 15*time.Minute, text, func() error {
+		whole, err := f.adminCommand(f.servers[0], "job", "logs", "work").Output() // with its last newline
+		out = string(whole)
+		if err == nil && !strings.Contains(out, text) {
 			err = fmt.Errorf("the output is %.2000s", out)
 		}
 		return err
 	})
 	return out
+}
+
+// restartAgents kills the agents of all hosts and the leader, and starts them again.
+func (f *workSite) restartAgents() {
+	for _, a := range f.clients {
+		a.kill()
+	}
+	f.servers[0].restart()
+	for _, a := range f.clients {
+		a.start()
+	}
+	f.leader()
+	f.waitHosts(len(f.clients))
 }
 
 func onDebian(t *testing.T, hosts int) *workSite {
@@ -147,10 +164,7 @@ func (f *workSite) runCommand() {
 	f.do(0, "", "job", "dispatch", "-detach", "-meta", "text="+hostile, "work")
 	f.awaitOutput("Grüße")
 	f.exec(0, "first", "g-1-0", "touch /go")
-	f.clients[0].kill()
-	f.servers[0].restart()
-	f.clients[0].start()
-	f.leader()
+	f.restartAgents()
 	want := []byte(strings.Repeat(hostile, 3))
 	for i := range 100000 {
 		want = fmt.Appendln(want, i+1)
@@ -168,7 +182,19 @@ func (f *workSite) runCommand() {
 
 func TestJobOfRealService(t *testing.T) {
 	t.Parallel()
-	newWorkSite(t, 2, "kilonova-guest").runService("httpd -f -h /srv -p", "45s")
+	f := newWorkSite(t, 2, "kilonova-guest")
+	f.runService("httpd -f -h /srv -p", "45s")
+	f.tryTokenElsewhere()
+}
+
+// tryTokenElsewhere lets another guest of the project ask for the program, with the token of the slot's runner.
+func (f *workSite) tryTokenElsewhere() {
+	token := f.exec(0, "second", "g-0", "cat /run/kilonova-runner/token")
+	ask := `wget -O - --post-data ` + strings.TrimSpace(token) + ` http://169.254.169.254/kilonova/v1/program`
+	require.Contains(f.t, f.exec(0, "second", "g-0", ask), "hunter-2")
+	f.cli("instance", "run", "-flavor", "m1.tiny", "-image", f.image, "-network", "private", "-key", "second", "other")
+	ssh := slices.Concat([]string{"instance", "ssh"}, f.sshFlags("second"), []string{"other", "--", ask})
+	require.Contains(f.t, f.do(1, "", ssh...), "403 Forbidden")
 }
 
 func TestCloudInitRunsService(t *testing.T) {
@@ -209,8 +235,23 @@ func (f *workSite) runService(server, patience string) {
 	boot, _ := strings.CutSuffix(f.exec(0, "first", "g-0", state), "hunter-1")
 	require.Regexp(t, `^(.*Permission denied\n){3,4}$`, f.exec(0, "first", "g-0", "su app -c "+strconv.Quote(peek)))
 
+	events := make(chan []byte, 1)
+	go func() { // the kill of the leader ends the stream
+		text, _ := f.cloud.send(http.MethodGet, f.servers[0].url()+"/v1/event/stream", "")
+		events <- text
+	}()
 	f.do(0, "hunter-2", "secret", "put", "-deploy", "db")
-	require.Contains(t, f.do(0, file("pears", "second", "8080", "15m"), "job", "plan", "-"), "- apples\n    + pears")
+	plan := f.do(0, file("pears", "second", "8080", "15m"), "job", "plan", "-")
+	require.Contains(t, plan, "- apples\n    + pears")
+	f.exec(0, "first", "g-0", "kill -STOP $(cat /run/kilonova-runner/main.pid)") // the change waits for the kills
+	f.do(0, file("pears", "second", "8080", "15m"), "job", "run", "-detach", "-")
+	f.awaitSlotsOf("work", "the change has begun", allSlots(1, "starting"))
+	f.restartAgents()
+	published := string(<-events)
+	require.Contains(t, published, "work-g-0")
+	require.NotContains(t, published, "hunter-")
+	f.exec(0, "first", "g-0", "kill -KILL $(cat /run/kilonova-runner/main.pid)")
+	f.requireVersion("work", 1, 3)
 	f.do(0, file("pears", "second", "8080", "15m"), "job", "run", "-")
 	require.Equal(t, boot+"hunter-2", f.exec(0, "second", "g-0", state))
 	require.Contains(t, f.exec(255, "first", "g-0", "true"), "Permission denied")
@@ -224,7 +265,7 @@ func (f *workSite) runService(server, patience string) {
 	require.Contains(t, f.job(0, "logs -version 4 -tail 1 work"), "serving plums")
 
 	const restart = "kilonova: the command has exited with code 143\nserving pears as 1234\n"
-	before := f.awaitOutput("plums as 1234\n" + restart)
+	before := f.awaitOutput("plums as 1234\nkilonova: the job has changed, so the command is stopped\n" + restart)
 	f.cli("instance", "migrate", "-live", slot.InstanceID)
 	f.exec(0, "second", "g-0", "echo moved >/proc/$(cat /run/kilonova-runner/child.pid)/fd/1")
 	f.awaitOutput("moved")
@@ -239,7 +280,43 @@ func (f *workSite) runService(server, patience string) {
 		found, _ := exec.Command("grep", "-rlsD", "skip", "hunter-[12]", a.dir, a.state).Output()
 		require.Empty(t, string(found))
 	}
-	require.NotContains(t, f.job(0, "history -json work")+f.job(0, "logs -console work"), "hunter-")
+	require.NotContains(t, plan+f.job(0, "history -json work")+f.job(0, "logs -console work"), "hunter-")
+	require.Equal(t, "hunter-2", f.do(0, "", "secret", "get", "db"))
+	f.awaitAudit("kilonova:secrets:write", "kilonova:secrets:read", "kilonova:instances:ssh")
+}
+
+// awaitAudit waits for a record of each rule, and wants no secret in any.
+func (f *workSite) awaitAudit(rules ...string) {
+	eventually(f.t, time.Minute, "audit records", func() error {
+		records, _ := exec.Command("grep", "-rh", "", filepath.Join(f.servers[0].dir, "audit")).Output()
+		require.NotContains(f.t, string(records), "hunter-")
+		for _, rule := range rules {
+			if !strings.Contains(string(records), rule) {
+				return fmt.Errorf("no record has %s", rule)
+			}
+		}
+		return nil
+	})
+}
+
+// TestCloudInitRunsManual runs the first file of the manual as it is.
+func TestCloudInitRunsManual(t *testing.T) {
+	f := onDebian(t, 1)
+	f.cli("flavor", "create", "-memory", "512", "-disk", "3", "m1.small")
+	page, err := os.ReadFile("../website/docs/programs.md")
+	require.NoError(t, err)
+	path := filepath.Join(f.dir, "shop.hcl")
+	require.NoError(t, os.WriteFile(path, regexp.MustCompile("job \"shop\"[^`]*").Find(page), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(f.dir, "index.html"), []byte("apples\n"), 0o600))
+	f.do(0, "hunter-1", "secret", "put", "db-password")
+	f.do(0, "", "job", "run", "-detach", path)
+	eventually(t, 20*time.Minute, "three slots that serve", func() error {
+		status, err := f.tryCLI("job", "list")
+		if err == nil && !strings.Contains(status, "3 available") {
+			err = errors.New(status)
+		}
+		return err
+	})
 }
 
 // TestJobOfRealExamples runs the files of the manual as they are.

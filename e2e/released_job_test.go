@@ -1,0 +1,69 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// firstWithJobs is the first release that has jobs.
+const firstWithJobs = "3c763d48b96cf2f0233898edb550397e86b7d40e"
+
+// This command line works with the servers of that release, whose upgrade changes no job.
+func TestReleasedJobs(t *testing.T) {
+	old := filepath.Join(buildCommit(t, firstWithJobs), "kilonova")
+	t.Parallel()
+	f := fleetSpec{clients: 1, lease: 2 * time.Minute, each: func(a *agent) { a.bin = old },
+		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
+		clientFile:  func(int) string { return "" }}.start(t)
+	f.prepareExamples()
+	disk := filepath.Join(t.TempDir(), "disk")
+	require.NoError(t, os.WriteFile(disk, make([]byte, 1<<20), 0o600))
+	for _, image := range []string{"shop-41", "reports"} {
+		f.cli("image", "create", "-disk-format", "raw", image, disk)
+	}
+	for _, name := range []string{"shop", "report"} {
+		cmd := f.adminCommand(f.leader(), "job", "run", example(name))
+		cmd.Path = old
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	before := f.requireVersion("shop", 4, 1)
+	operations := f.cli("operation", "list", "-t", "{{range .}}{{.id}} {{end}}")
+	requireUnchanged := func() {
+		t.Helper()
+		for _, name := range []string{"shop", "report"} {
+			f.job(0, "plan -exit-code "+example(name))
+			require.Contains(t, f.job(0, "run "+example(name)), "version 1")
+		}
+		f.job(0, "logs shop")
+		f.requireInstances(before)
+		require.Equal(t, operations, f.cli("operation", "list", "-t", "{{range .}}{{.id}} {{end}}"))
+	}
+	requireUnchanged()
+	sensitive := changedExample(t, "shop", `default = "shop-41" }`, "\ndefault = \"shop-41\"\nsensitive = true\n}")
+	require.Contains(t, f.job(1, "run "+sensitive), "need newer servers")
+
+	for _, a := range f.servers {
+		a.bin = ""
+		a.restart()
+		f.awaitHealth(a)
+	}
+	require.Eventually(t, func() bool {
+		return strings.Contains(f.servers[0].out.String()+f.servers[1].out.String()+f.servers[2].out.String(), raised)
+	}, 2*time.Minute, 100*time.Millisecond)
+	requireUnchanged()
+	program := changedExample(t, "shop", "count  = 4", "count = 4\ncommand = \"serve\"")
+	require.Contains(t, f.job(1, "plan "+program), "too old")
+
+	f.clients[0].bin = ""
+	f.clients[0].restart()
+	f.waitHosts(1)
+	requireUnchanged()
+}

@@ -66,10 +66,10 @@ func (s *Slot) GuestSpec(r state.Reader) *Group { return s.GuestVersion(r).Group
 
 // LoseDisk fails the attempt of an instance in a run with a command, whose new or earlier disk would not know that
 // the command has started.
-func LoseDisk(tx *state.Txn, id structs.InstanceID) {
+func LoseDisk(tx *state.Txn, id structs.InstanceID, why string) {
 	s := SlotOf(tx, id)
 	if s != nil && s.Spec(tx).Program != nil {
-		Interrupt(tx, id, "its instance was rebuilt or evacuated, or a resize was reverted")
+		Interrupt(tx, id, why)
 	}
 }
 

@@ -14,8 +14,11 @@ func trackBoot(tx *state.Txn, op *instances.Operation) {
 	if Boots(op) {
 		jobs.Booting(tx, op.InstanceID)
 	}
-	if op.Kind == instances.OpRebuild || op.Kind == instances.OpEvacuate || op.Kind == instances.OpRevertResize {
-		jobs.LoseDisk(tx, op.InstanceID)
+	if op.Kind == instances.OpRebuild || op.Kind == instances.OpEvacuate {
+		jobs.LoseDisk(tx, op.InstanceID, "its instance was rebuilt or evacuated")
+	}
+	if op.Kind == instances.OpRevertResize {
+		jobs.LoseDisk(tx, op.InstanceID, "its resize was reverted")
 	}
 	if op.Kind == instances.OpRebuild || (op.Kind == instances.OpEvacuate && op.Status == instances.OpSucceeded) {
 		jobs.SetFound(tx, op.InstanceID, nil)

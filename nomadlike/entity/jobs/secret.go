@@ -61,7 +61,8 @@ func (f *File) Read(r state.Reader, p structs.ProjectID) ([]byte, error) {
 	}
 	s := secretTable.Get(r, string(p), f.Secret, state.Ascending(int64(f.SecretVersion)))
 	if s == nil {
-		return nil, structs.Errorf(structs.KindConflict, "version %d of secret %s is gone", f.SecretVersion, f.Secret)
+		return nil, structs.Errorf(structs.KindConflict,
+			"version %d of secret %s is gone: put the secret, and run the job's file", f.SecretVersion, f.Secret)
 	}
 	return s.Value, nil
 }

@@ -7,6 +7,7 @@ package ec2
 import (
 	"context"
 	"errors"
+	"net/http"
 	"testing"
 
 	sdk "github.com/aws/aws-sdk-go-v2/aws"
@@ -17,12 +18,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/ssh"
 
+	"github.com/kilonova-cloud/kilonova/server/aws/sdktest"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/awstest"
 )
 
 // config has no source of credentials but the user's key, so nothing probes a metadata address.
 func (c *cloud) config(u awstest.User) sdk.Config {
 	return sdk.Config{Region: "us-east-1", BaseEndpoint: &c.Endpoint, RetryMaxAttempts: 1,
+		HTTPClient: sdktest.Client{HTTP: &http.Client{Transport: &http.Transport{}}},
 		Credentials: sdk.CredentialsProviderFunc(func(context.Context) (sdk.Credentials, error) {
 			return sdk.Credentials{AccessKeyID: u.Access, SecretAccessKey: u.Secret}, nil
 		})}

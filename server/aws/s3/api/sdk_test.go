@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -22,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
+	"github.com/kilonova-cloud/kilonova/server/aws/sdktest"
 )
 
 var box, key = new("box"), new("dir/a b+ü")
@@ -43,6 +45,7 @@ func (c *cloud) sdk(tls bool) *awss3.Client {
 		c.t.Cleanup(server.Close)
 		o.BaseEndpoint, o.HTTPClient, o.UsePathStyle = &server.URL, server.Client(), true
 	}
+	o.HTTPClient = sdktest.Client{HTTP: o.HTTPClient.(*http.Client)}
 	return awss3.New(o)
 }
 

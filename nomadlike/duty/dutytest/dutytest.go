@@ -18,6 +18,7 @@ import (
 )
 
 // Fails runs a duty until the status has an error that contains text, and the metrics show the failure.
+// A request of the cancelled duty can reach its server after Fails has returned.
 func Fails(t *testing.T, text string, run func(context.Context)) {
 	t.Helper()
 	runner := &duty.Runner{Logger: hclog.NewNullLogger()}

@@ -127,12 +127,12 @@ func TestEveryRequestFailsInTurn(t *testing.T) {
 		for failing, requests := 1, 1; failing <= requests; failing++ {
 			w := newWorld(t)
 			requests = 0
-			w.server.Fail = func() cindertest.Fault {
+			w.server.Fail(func() cindertest.Fault {
 				if requests++; requests == failing {
 					return fault
 				}
 				return cindertest.None
-			}
+			})
 			id, err := w.create(rootFromImage)
 			if w.rest(); err != nil {
 				id = w.boot(rootFromImage)
@@ -176,13 +176,14 @@ func TestDeleteWhileCinderIsDown(t *testing.T) {
 	w := newWorld(t)
 	id := w.boot(rootFromImage,
 		compute.BlockDevice{SourceType: "blank", DestinationType: "volume", Size: 1, BootIndex: -1})
-	w.server.Fail = func() cindertest.Fault { return cindertest.LostRequest }
+	w.server.Fail(func() cindertest.Fault { return cindertest.LostRequest })
 	require.NoError(t, w.Delete(t.Context(), alice, id))
 	w.core.Drive(w.step)
 	w.round(time.Hour)
 	require.True(t, w.instance(id).Deleted())
 	dutytest.Fails(t, "of instance "+string(id), w.client.NewKeeper(w.core).Round)
-	w.server.Fail, w.keeper = nil, w.client.NewKeeper(w.core)
+	w.server.Fail(nil)
+	w.keeper = w.client.NewKeeper(w.core)
 	w.rest()
 	w.requireCinder("available")
 }

@@ -55,6 +55,7 @@ type harness struct {
 	now      time.Time
 	change   func(*http.Request, *httptest.ResponseRecorder) // if set, modifies each response
 	requests atomic.Int64
+	down     atomic.Bool
 }
 
 func newHarness(t *testing.T) *harness {
@@ -71,6 +72,10 @@ func newHarness(t *testing.T) *harness {
 	require.NoError(t, err)
 	w.server = httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		w.requests.Add(1)
+		if w.down.Load() {
+			rw.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		if w.change == nil {
 			h.ServeHTTP(rw, r)
 			return
@@ -429,10 +434,10 @@ func TestKeeper(t *testing.T) {
 			{ID: "e", InstanceID: "i", OperationID: "o", Status: instances.EvalPending}}})
 	require.NoError(t, err)
 
-	w.change = func(_ *http.Request, rec *httptest.ResponseRecorder) { rec.Code = 503 }
+	w.down.Store(true)
 	dutytest.Fails(t, "cannot delete image ", func(ctx context.Context) { k.Run(ctx, w.core) })
 	require.NotNil(t, w.known(done), "the deletion failed and must be retried")
-	w.change = nil
+	w.down.Store(false)
 	round()
 	for _, id := range []string{done, protected, "gone"} {
 		require.Nil(t, w.known(id))

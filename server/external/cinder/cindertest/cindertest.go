@@ -69,10 +69,9 @@ const (
 // Server is a Cinder with an Identity service that accepts every password.
 type Server struct {
 	*httptest.Server
-	// Fail, if set, is asked for each request to Cinder. Set it while no request is under way.
-	Fail func() Fault
 
 	mu          sync.Mutex
+	fail        func() Fault
 	volumes     map[string]*Volume
 	snapshots   map[string]*snapshot
 	attachments []*attachment
@@ -91,6 +90,13 @@ func New(t *testing.T) *Server {
 func (s *Server) Client(now func() time.Time) *cinder.Client {
 	return cinder.New(cinder.Config{Endpoint: s.URL, Now: now, Transport: s.Server.Client().Transport,
 		Account: serviceuser.Account{AuthURL: s.URL + "/v3", Username: "kilonova", Password: "secret", Project: "service"}})
+}
+
+// Fail sets the function that is asked for each request to Cinder, or none.
+func (s *Server) Fail(fail func() Fault) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fail = fail
 }
 
 // Add stores an available volume and returns its id.
@@ -183,8 +189,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	req := &request{Request: r, id: path[2], token: r.Header.Get("X-Auth-Token")}
 	_ = json.NewDecoder(r.Body).Decode(req) // most requests have no body
 	fault := None
-	if s.Fail != nil {
-		fault = s.Fail()
+	if s.fail != nil {
+		fault = s.fail()
 	}
 	status, answer := 0, any(nil)
 	if fault != LostRequest {

@@ -39,6 +39,7 @@ type lab struct {
 	t       *testing.T
 	dir     string
 	user    string
+	key     string
 	source  guestdata.ProgramSource
 	service atomic.Pointer[Service]
 	program atomic.Pointer[guestdata.Program]
@@ -78,7 +79,9 @@ func newLab(t *testing.T, client string) *lab {
 		"lib=/var/lib/kilonova-runner": "lib=" + l.path("lib"), "http://169.254.169.254": server.URL,
 		"\tpoweroff\n": ": >$run/off\n", "have curl": fmt.Sprint(client == "curl"),
 		"have wget": fmt.Sprint(client == "wget"), "have tar": fmt.Sprint(client != "python3"),
-		"/run/systemd/system": l.path("no-systemd")} {
+		"/run/systemd/system": l.path("no-systemd"), "mktemp -d": "[ ! -f $run/full ] && mktemp -d",
+		`cd "$home"`: "cd $run", "cloud-init query": "id -un && :", "as_user root": "as_user " + l.user,
+		"sync && mv": "mv"} {
 		require.Contains(t, script, old)
 		script = strings.ReplaceAll(script, old, replacement)
 	}
@@ -127,6 +130,7 @@ func (l *lab) set(run *jobs.Run, command string, files ...jobs.File) {
 		p.Files = append(p.Files, f)
 	}
 	g := &jobs.Group{Program: p, Checks: []networks.Check{{Program: jobs.Digest(p)}}}
+	g.Template.PublicKey = l.key
 	l.source.Group, l.source.Run = g, run
 	l.source.Slot = &jobs.Slot{Key: jobs.Key{Job: "j"}, Group: "g"}
 	l.source.Read = func(f *jobs.File) ([]byte, error) { return []byte(f.Content), nil }
@@ -256,6 +260,49 @@ func TestServiceFollowsItsVersions(t *testing.T) {
 	deploy("", "trap '' TERM; sleep 600")
 	deploy("", serve, a)
 	require.Contains(t, l.output(), "code 137")
+}
+
+// A guest that stayed unhealthy would be replaced, and lose its disk.
+func TestRevertAndRebootOnAFullDisk(t *testing.T) {
+	l := newLab(t, "wget")
+	first := jobs.File{Path: "a", Content: "1"}
+	l.set(nil, "sleep 600", first)
+	l.start()
+	l.awaitCheck("")
+	require.NoError(t, os.WriteFile(l.path("full"), nil, 0o600))
+	l.set(nil, "sleep 600", jobs.File{Path: "a", Content: "2"})
+	l.awaitCheck("cannot be written")
+	l.set(nil, "sleep 600", first)
+	l.awaitCheck("")
+
+	reboot := func() {
+		l.kill("main")
+		require.NoError(t, os.RemoveAll(l.path("placed")))
+		require.NoError(t, os.Remove(l.path("applied")))
+		l.start()
+	}
+	reboot()
+	l.awaitFile("applied")
+	require.NoError(t, os.Chmod(l.path("a"), 0o644))
+	reboot()
+	l.awaitCheck("cannot be written")
+}
+
+func TestKeyReplacesTheEarlierOnes(t *testing.T) {
+	l := newLab(t, "wget")
+	const own, first = "ssh-ed25519 OWN\n", "ssh-ed25519 FIRST\n"
+	l.source.FirstKey = first
+	require.NoError(t, os.Mkdir(l.path(".ssh"), 0o700))
+	require.NoError(t, os.WriteFile(l.path(".ssh/authorized_keys"), []byte(own+first), 0o600))
+	for i, key := range []string{"ssh-ed25519 SECOND\n", "", first} {
+		l.key = key
+		l.set(nil, "sleep 60"+strconv.Itoa(i))
+		if i == 0 {
+			l.start()
+		}
+		l.awaitCheck("")
+		require.Equal(t, own+key, l.read(".ssh/authorized_keys"))
+	}
 }
 
 func TestOnlyTheInstancesOwnTokenIsGood(t *testing.T) {

@@ -154,17 +154,27 @@ enter_draft() { # PATH: goes to a new private directory beside it, and sets name
 	trap 'rm -f file; cd -P .. && rmdir "$draft"' EXIT
 }
 
+owner_of() { # ID: sets owner to USER:GROUP
+	get "$program/files/$1/owner"
+	case $word in *:*) owner=$word ;; *) owner=$word:$(id -g "$word" 2>/dev/null || echo "$word") ;; esac
+}
+
+has_file() { # ID: whether the guest has that very file, so that a revert or a reboot succeeds on a full disk
+	load "$own/paths/$1" && owner_of "$1" && get "$program/files/$1/mode" || return
+	[ -n "$(find "$value" -prune -type f -user "${owner%:*}" -group "${owner#*:}" -perm "$word")" ] &&
+		timeout 10 cmp -s "$value" "$program/files/$1/content"
+} 2>/dev/null
+
 write_file() ( # ID
 	from=$program/files/$1
 	load "$from/path"
 	enter_draft "$value"
-	if [ ! -f "$own/paths/$1" ]; then # a revert needs the file that the guest has had
+	if [ ! -s "$own/paths/$1" ]; then # a revert needs the file that the guest has had
 		[ ! -e "../$name" ] || cp -a "../$name" "$own/originals/$1" || exit
 		cp "$from/path" "$own/paths/$1" || exit
 	fi
-	get "$from/owner"
-	case $word in *:*) owner=$word ;; *) owner=$word:$(id -g "$word" 2>/dev/null || echo "$word") ;; esac
-	cp "$from/content" file && chown "$owner" file && get "$from/mode" && chmod "$word" file && mv -fT file "../$name"
+	cp "$from/content" file && owner_of "$1" && chown "$owner" file &&
+		get "$from/mode" && chmod "$word" file && mv -fT file "../$name"
 )
 
 remove_file() ( # ID
@@ -180,7 +190,7 @@ remove_file() ( # ID
 place_files() {
 	for file in "$own"/paths/*; do
 		id=${file##*/}
-		[ -f "$file" ] && [ ! -d "$program/files/$id" ] || continue
+		[ -s "$file" ] && [ ! -d "$program/files/$id" ] || continue
 		rm -f "$run/placed/$id" "$run/due/$id"
 		remove_file "$id" && rm -f "$file" "$own/originals/$id"
 	done
@@ -189,7 +199,7 @@ place_files() {
 		[ -d "$file" ] && ! same "$file/sum" "$run/placed/$id" || continue
 		state=file-$id
 		rm -f "$run/placed/$id"
-		write_file "$id" || return
+		write_file "$id" || has_file "$id" || return
 		# A command that has not started in this boot needs no word of its files.
 		if [ -f $run/sum ] || [ ! -d $program/command ]; then : >"$run/due/$id"; fi
 		cp "$file/sum" "$run/placed/$id"
@@ -214,21 +224,20 @@ announce_files() { # runs on_change of the files that were placed
 place_key() { # gives cloud-init's default user the key in place of the earlier ones, which root loses too
 	state=key
 	key=$(cat $program/key)
-	[ "$key" != "$(cat $run/key 2>/dev/null || echo none)" ] || return 0
-	if [ -f "$own/keys" ] || [ "$key" != "$(cat $program/first-key)" ]; then
-		awk 'NF > 1 { print $2 }' $program/first-key $program/key >>"$own/keys" && sort -uo "$own/keys" "$own/keys"
-		login=$(cloud-init query merged_system_cfg.system_info.default_user.name 2>/dev/null ||
-			cloud-init query system_info.default_user.name 2>/dev/null)
-		id "$login" >/dev/null 2>&1 || login=root
-		# shellcheck disable=SC2016 # for the inner shell
-		edit='umask 077; mkdir -p .ssh && cd .ssh && touch authorized_keys || exit
-			grep -vF -e "$1" authorized_keys >kilonova.new
-			[ $? -le 1 ] && { [ -z "$2" ] || printf "%s\n" "$2" >>kilonova.new; } && mv kilonova.new authorized_keys'
-		[ -s "$own/keys" ] || return
-		[ "$login" = root ] || (as_user root /bin/sh -c "$edit" sh "$(cat "$own/keys")" "") || return
-		(as_user "$login" /bin/sh -c "$edit" sh "$(cat "$own/keys")" "$key") || return
-	fi
-	cp $program/key $run/key
+	[ "$key" != "$(cat "$own/key" 2>/dev/null || cat $program/first-key)" ] || return 0
+	cp $program/key "$own/next-key" || return
+	awk 'NF > 1 { print $2 }' $program/first-key $program/key >>"$own/keys" && sort -uo "$own/keys" "$own/keys"
+	login=$(cloud-init query merged_system_cfg.system_info.default_user.name 2>/dev/null ||
+		cloud-init query system_info.default_user.name 2>/dev/null)
+	id "$login" >/dev/null 2>&1 || login=root
+	# shellcheck disable=SC2016 # for the inner shell
+	edit='umask 077; mkdir -p .ssh && cd .ssh && touch authorized_keys || exit
+		grep -vF -e "$1" authorized_keys >kilonova.new
+		[ $? -le 1 ] && { [ -z "$2" ] || printf "%s\n" "$2" >>kilonova.new; } && mv kilonova.new authorized_keys'
+	[ -s "$own/keys" ] || return
+	[ "$login" = root ] || (as_user root /bin/sh -c "$edit" sh "$(cat "$own/keys")" "") || return
+	(as_user "$login" /bin/sh -c "$edit" sh "$(cat "$own/keys")" "$key") || return
+	sync && mv "$own/next-key" "$own/key" # on the disk, so that a reboot has nothing to write
 }
 
 fetch() { # replaces the program

@@ -139,7 +139,7 @@ var table = []suite{
 			{name: "deeper", command: e2e + "-timeout 3h -parallel 2 -long", tests: "^Test(" + deeperWithLong + ")"},
 			{name: "packages", command: "make --no-print-directory package"},
 			{name: "race", command: race + "-tags aws -p 1 ./..."},
-			{name: "repeated", command: race + "-count=10 ./nomadlike/cluster ./nomadlike/fsm ./client/..."},
+			{name: "repeated", command: race + "-p 1 -count=10 ./nomadlike/cluster ./nomadlike/fsm ./client/..."},
 			{name: "hardware", command: race + "./drivers/libvirt -run HardwareCases -start-all"},
 			{name: "local", command: race + "./client/volume/local -long -seeds 200"},
 			{name: "shared", command: race + "-p 1 ./client/volume/nfs ./client/volume/ceph -long"},

@@ -65,6 +65,15 @@ func vmdk(descriptor string) []byte {
 const sparse = "# Disk DescriptorFile\nversion=1\nparentCID=ffffffff\ncreateType=\"monolithicSparse\"\nRW 2048 " +
 	"SPARSE \"a.vmdk\"\n"
 
+func TestVMDKWithoutCapacityIsUnsafe(t *testing.T) {
+	t.Parallel()
+	data := vmdk(sparse)
+	binary.LittleEndian.PutUint64(data[12:], 0)
+	info, err := Inspect(bytes.NewReader(data), int64(len(data)))
+	require.NoError(t, err)
+	require.Contains(t, info.Unsafe, "another file")
+}
+
 func vdi(kind uint32) []byte {
 	b := make([]byte, 512)
 	copy(b[0x40:], "\x7f\x10\xda\xbe")

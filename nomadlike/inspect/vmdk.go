@@ -34,6 +34,9 @@ func readVMDK(m image) (finding, error) {
 		return finding{}, errors.New("is a VMDK image of an unknown version")
 	}
 	sectors := littleEndian.Uint64(h[12:])
+	if sectors == 0 { // QEMU then opens the extents that the descriptor names
+		return finding{}, errors.New("is a VMDK image that keeps its data in another file")
+	}
 	if sectors > 1<<53 {
 		return finding{}, errors.New("has an impossible disk size in its header")
 	}

@@ -80,8 +80,7 @@ func newLab(t *testing.T, client string) *lab {
 		"\tpoweroff\n": ": >$run/off\n", "have curl": fmt.Sprint(client == "curl"),
 		"have wget": fmt.Sprint(client == "wget"), "have tar": fmt.Sprint(client != "python3"),
 		"/run/systemd/system": l.path("no-systemd"), "mktemp -d": "[ ! -f $run/full ] && mktemp -d",
-		`cd "$home"`: "cd $run", "cloud-init query": "id -un && :", "as_user root": "as_user " + l.user,
-		"sync && mv": "mv"} {
+		`cd "$home"`: "cd $run", "cloud-init query": "id -un && :", "as_user root": "as_user " + l.user} {
 		require.Contains(t, script, old)
 		script = strings.ReplaceAll(script, old, replacement)
 	}
@@ -109,6 +108,15 @@ func (l *lab) start() {
 	cmd := exec.Command("setsid", "sh", l.path("runner"), "main")
 	require.NoError(l.t, cmd.Start())
 	go cmd.Wait()
+}
+
+// reboot has the runner forget what it has placed.
+func (l *lab) reboot() {
+	l.kill("main")
+	for _, name := range []string{"placed", "applied", "key"} {
+		require.NoError(l.t, os.RemoveAll(l.path(name)))
+	}
+	l.start()
 }
 
 // kill ends the process groups of roles.
@@ -275,16 +283,10 @@ func TestRevertAndRebootOnAFullDisk(t *testing.T) {
 	l.set(nil, "sleep 600", first)
 	l.awaitCheck("")
 
-	reboot := func() {
-		l.kill("main")
-		require.NoError(t, os.RemoveAll(l.path("placed")))
-		require.NoError(t, os.Remove(l.path("applied")))
-		l.start()
-	}
-	reboot()
+	l.reboot()
 	l.awaitFile("applied")
 	require.NoError(t, os.Chmod(l.path("a"), 0o644))
-	reboot()
+	l.reboot()
 	l.awaitCheck("cannot be written")
 }
 
@@ -294,7 +296,7 @@ func TestKeyReplacesTheEarlierOnes(t *testing.T) {
 	l.source.FirstKey = first
 	require.NoError(t, os.Mkdir(l.path(".ssh"), 0o700))
 	require.NoError(t, os.WriteFile(l.path(".ssh/authorized_keys"), []byte(own+first), 0o600))
-	for i, key := range []string{"ssh-ed25519 SECOND\n", "", first} {
+	for i, key := range []string{"", first, "ssh-ed25519 SECOND\n"} {
 		l.key = key
 		l.set(nil, "sleep 60"+strconv.Itoa(i))
 		if i == 0 {
@@ -302,6 +304,15 @@ func TestKeyReplacesTheEarlierOnes(t *testing.T) {
 		}
 		l.awaitCheck("")
 		require.Equal(t, own+key, l.read(".ssh/authorized_keys"))
+	}
+	require.NoError(t, os.WriteFile(l.path(".ssh/authorized_keys"), []byte(first), 0o600))
+	for range 2 {
+		l.reboot()
+		l.awaitFile("applied")
+		require.Equal(t, l.key, l.read(".ssh/authorized_keys"))
+		for _, draft := range []string{".ssh/kilonova.new", "lib/a/keys.new"} { // as on a full disk
+			require.NoError(t, os.MkdirAll(l.path(draft), 0o700))
+		}
 	}
 }
 

@@ -224,20 +224,25 @@ announce_files() { # runs on_change of the files that were placed
 place_key() { # gives cloud-init's default user the key in place of the earlier ones, which root loses too
 	state=key
 	key=$(cat $program/key)
-	[ "$key" != "$(cat "$own/key" 2>/dev/null || cat $program/first-key)" ] || return 0
-	cp $program/key "$own/next-key" || return
-	awk 'NF > 1 { print $2 }' $program/first-key $program/key >>"$own/keys" && sort -uo "$own/keys" "$own/keys"
-	login=$(cloud-init query merged_system_cfg.system_info.default_user.name 2>/dev/null ||
-		cloud-init query system_info.default_user.name 2>/dev/null)
-	id "$login" >/dev/null 2>&1 || login=root
-	# shellcheck disable=SC2016 # for the inner shell
-	edit='umask 077; mkdir -p .ssh && cd .ssh && touch authorized_keys || exit
-		grep -vF -e "$1" authorized_keys >kilonova.new
-		[ $? -le 1 ] && { [ -z "$2" ] || printf "%s\n" "$2" >>kilonova.new; } && mv kilonova.new authorized_keys'
-	[ -s "$own/keys" ] || return
-	[ "$login" = root ] || (as_user root /bin/sh -c "$edit" sh "$(cat "$own/keys")" "") || return
-	(as_user "$login" /bin/sh -c "$edit" sh "$(cat "$own/keys")" "$key") || return
-	sync && mv "$own/next-key" "$own/key" # on the disk, so that a reboot has nothing to write
+	[ "$key" != "$(cat $run/key 2>/dev/null || echo none)" ] || return 0
+	if [ -f "$own/keys" ] || [ "$key" != "$(cat $program/first-key)" ]; then
+		# Some guests install the first key at each boot. Only what differs is written, as the disk may be full.
+		known=$({ cat "$own/keys" 2>/dev/null; awk 'NF > 1 { print $2 }' $program/first-key $program/key; } | sort -u)
+		[ "$known" = "$(cat "$own/keys" 2>/dev/null)" ] ||
+			{ printf '%s\n' "$known" >"$own/keys.new" && mv "$own/keys.new" "$own/keys"; } || return
+		login=$(cloud-init query merged_system_cfg.system_info.default_user.name 2>/dev/null ||
+			cloud-init query system_info.default_user.name 2>/dev/null)
+		id "$login" >/dev/null 2>&1 || login=root
+		# shellcheck disable=SC2016 # for the inner shell
+		edit='umask 077; mkdir -p .ssh && cd .ssh && touch authorized_keys || exit
+			[ "$(grep -F -e "$1" authorized_keys)" != "$2" ] || exit 0
+			grep -vF -e "$1" authorized_keys >kilonova.new
+			[ $? -le 1 ] && { [ -z "$2" ] || printf "%s\n" "$2" >>kilonova.new; } && mv kilonova.new authorized_keys'
+		[ -s "$own/keys" ] || return
+		[ "$login" = root ] || (as_user root /bin/sh -c "$edit" sh "$(cat "$own/keys")" "") || return
+		(as_user "$login" /bin/sh -c "$edit" sh "$(cat "$own/keys")" "$key") || return
+	fi
+	cp $program/key $run/key
 }
 
 fetch() { # replaces the program

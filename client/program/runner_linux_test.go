@@ -270,7 +270,8 @@ func TestServiceFollowsItsVersions(t *testing.T) {
 	require.Contains(t, l.output(), "code 137")
 }
 
-// A guest that stayed unhealthy would be replaced, and lose its disk.
+// A file that is already correct must not fail the check. Otherwise the job would replace the guest, and delete its
+// local disk.
 func TestRevertAndRebootOnAFullDisk(t *testing.T) {
 	l := newLab(t, "wget")
 	first := jobs.File{Path: "a", Content: "1"}

@@ -18,7 +18,8 @@ import (
 )
 
 // Fails runs a duty until the status has an error that contains text, and the metrics show the failure.
-// A request of the cancelled duty can reach its server after Fails has returned.
+// It then cancels the duty. A request that the duty has sent may still reach a test's server afterwards, so the test
+// needs a lock or an atomic value to change how that server answers.
 func Fails(t *testing.T, text string, run func(context.Context)) {
 	t.Helper()
 	runner := &duty.Runner{Logger: hclog.NewNullLogger()}

@@ -433,7 +433,7 @@ func (d *Driver) Configure(ctx context.Context, config *driver.Configuration) er
 		if closed {
 			return errClosed(d.plugin.config.Name)
 		}
-		if l != nil {
+		if l != nil && !l.ended() { // run resets d.current only some time after the exit
 			err := d.apply(ctx, l, raw)
 			if err == nil && d.config.OnConfigure != nil {
 				d.config.OnConfigure()

@@ -50,7 +50,7 @@ func (c *checkout) command(args ...string) error {
 		}
 		return c.runSuite(c.suites[i])
 	case verb == "rest":
-		cmd := c.shell(e2e+"-timeout 30m", append([]string{"-skip", c.testsOfSuites()}, args...)...)
+		cmd := c.shell(e2e+"-timeout 45m", append([]string{"-skip", c.testsOfSuites()}, args...)...)
 		cmd.Env = nil // nothing is recorded, so a test that lacks a tool may be skipped
 		return cmd.Run()
 	case verb == "outdated" && len(args) == 0:

@@ -270,8 +270,8 @@ func TestServiceFollowsItsVersions(t *testing.T) {
 	require.Contains(t, l.output(), "code 137")
 }
 
-// A file that is already correct must not fail the check. Otherwise the job would replace the guest, and delete its
-// local disk.
+// A guest with a full disk cannot write files. It must stay healthy if the job's files already have the right
+// content and mode, because the job replaces an unhealthy guest and so deletes its local disk.
 func TestRevertAndRebootOnAFullDisk(t *testing.T) {
 	l := newLab(t, "wget")
 	first := jobs.File{Path: "a", Content: "1"}

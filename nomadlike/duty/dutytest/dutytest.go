@@ -18,8 +18,8 @@ import (
 )
 
 // Fails runs a duty until the status has an error that contains text, and the metrics show the failure.
-// It then cancels the duty. A request that the duty has sent may still reach a test's server afterwards, so the test
-// needs a lock or an atomic value to change how that server answers.
+// Fails stops the duty before it returns, but the duty's last request may still be on its way.
+// Use a lock or an atomic value to change the answers of a test server after the call.
 func Fails(t *testing.T, text string, run func(context.Context)) {
 	t.Helper()
 	runner := &duty.Runner{Logger: hclog.NewNullLogger()}

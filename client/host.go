@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/backup"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/client/program"
@@ -106,6 +107,7 @@ func (h *Host) setDriver(d driver.Driver) {
 		HardwareNotes: h.hardwareNotes(),
 		Fetch:         h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
 		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon, InterfacesFile: h.interfacesFile}
+	cfg.Backups = backup.NewMover(d, &backupServers{h: h})
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
 	}

@@ -107,6 +107,12 @@ var table = []suite{
 		},
 	},
 	{
+		name: "backups", estimate: 5 * time.Minute,
+		own:   "server/backup client/backup drivers/libvirt/open_disks.go drivers/libvirt/scratch.go",
+		setup: []string{build},
+		steps: []step{{name: "e2e", command: e2e, tests: "^TestBackupOfARealGuest"}},
+	},
+	{
 		name: "regions", estimate: 3 * time.Minute,
 		own:   "nomadlike/federation nomadlike/entity/regions server/region server/compute/region* server/job/multiregion*",
 		setup: []string{build},

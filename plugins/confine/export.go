@@ -50,7 +50,7 @@ func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string
 	}
 	defer os.RemoveAll(dir)
 	socket := filepath.Join(dir, "nbd")
-	listener, err := listen(socket)
+	listener, err := Listen(socket)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,8 @@ func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string
 	return err
 }
 
-func listen(socket string) (*os.File, error) {
+// Listen returns a listening Unix socket for the ExtraFiles of a program. The caller removes its path.
+func Listen(socket string) (*os.File, error) {
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: socket})
 	if err != nil {
 		return nil, err

@@ -105,7 +105,7 @@ func (st step) with(a action) step {
 	return st
 }
 
-func (s situation) busy() bool { return s.ins.OperationID != "" }
+func (s situation) busy() bool { return s.ins.Occupied(s.rd) }
 
 func (s situation) hostIs(status instances.HostStatus) bool {
 	return s.host != nil && s.host.Status == status
@@ -426,10 +426,11 @@ func (s situation) stoppedByUser() bool {
 	return op.Kind == instances.OpStop && op.Status != instances.OpFailed
 }
 
-// newest returns the newest operation of the instance that has one of the kinds, if any are given, or nil.
+// newest returns the newest operation of the instance that has one of the kinds, or nil. Without kinds it
+// skips only backups.
 func (s situation) newest(kinds ...instances.OperationKind) *instances.Operation {
 	for op := range instances.OperationsOfInstance(s.rd, s.InstanceID) {
-		if len(kinds) == 0 || slices.Contains(kinds, op.Kind) {
+		if (len(kinds) == 0 && !op.Kind.Yields()) || slices.Contains(kinds, op.Kind) {
 			return op
 		}
 	}

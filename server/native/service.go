@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image"
@@ -40,6 +41,8 @@ type Options struct {
 	Compute *compute.Service
 	// Jobs answers the routes that change jobs.
 	Jobs *job.Service
+	// Backups answers the routes of backups and their policies.
+	Backups *backup.Service
 	// Images copies images from other regions; nil with an external Glance.
 	Images *image.Service
 	// Maintenance answers the routes of drains and of the rebalancer.
@@ -92,7 +95,7 @@ func Services(o Options) []*httpapi.Service {
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
-		s.inventoryRoutes(), s.secretRoutes()))
+		s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

@@ -133,7 +133,7 @@ var migrateTables = []Table{
 		Moves:         instances.MigrationEvacuation,
 		MigrationDone: instances.MigrationDone, FromDown: true,
 		Allow: Allow{VM: []instances.VMState{instances.VMActive, instances.VMStopped, instances.VMError}, AnyTask: true,
-			Launched: true, NoLock: true},
+			Launched: true, NoLock: true, Incomplete: true},
 		Steps: []Step{
 			{Name: instances.StepPlace, On: OnScheduler, Deadline: time.Minute, Retries: 1,
 				Task:      instances.TaskRebuilding,

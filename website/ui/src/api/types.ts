@@ -82,6 +82,114 @@ export interface BundleCertificate {
   pem: string;
 }
 
+/** Backup is a backup of an instance with all its disks. */
+export interface Backup {
+  id: string;
+  instance_id: string;
+  instance_name: string;
+  project_id: string;
+  target: string;
+  /** its name; "" for a backup that a user has asked for */
+  policy: string;
+  /** Status is creating, available, failed, cancelled, damaged, missing or deleting. */
+  status: string;
+  error: string;
+  /** Consistency is that of the file systems: stopped, frozen, or crash as after a power cut. */
+  consistency: string;
+  disks: number;
+  /** of the disks */
+  size_bytes: number;
+  /** of their parts that are not zero */
+  data_bytes: number;
+  created_at: Time;
+  verifying: boolean;
+  verified_at: Time;
+  /** UpkeepError says why the last verification or deletion among the instance's backups has failed. */
+  upkeep_error: string;
+}
+
+/** BackupRequest asks for a backup. */
+export interface BackupRequest {
+  instance_id: string;
+  /** "" is the default */
+  target?: string;
+}
+
+/** BackupRestoreRequest restores a backup to a new instance with a name, or in place. */
+export interface BackupRestoreRequest {
+  name?: string;
+  /** "" is the old flavor */
+  flavor_id?: string;
+  /** Networks has the id of the new network by the id or name of an old one; "" leaves its interfaces out. */
+  networks?: Record<string, string>;
+  /** of all disks; "" keeps the old types */
+  volume_type?: string;
+  zone?: string;
+  /** for administrators; "" is the token's */
+  project_id?: string;
+  /** leaves the new instance off */
+  stopped?: boolean;
+  /** InPlace overwrites the disks of the stopped instance of which the backup was made. */
+  in_place?: boolean;
+  /** InstanceID names another instance for InPlace, whose restore from this backup has broken off. */
+  instance_id?: string;
+}
+
+/** BackupRestore is a restore that has begun. The instance's operations show its progress. */
+export interface BackupRestore {
+  instance_id: string;
+  /** of those operations */
+  request_id: string;
+  /** how a new instance differs from the old one */
+  notes: string[];
+}
+
+/** BackupKeep counts the backups of an instance that stay: the last ones, and the newest one in each of so many
+ * hours, days, weeks, months and years that have one. */
+export interface BackupKeep {
+  last?: number;
+  hourly?: number;
+  daily?: number;
+  weekly?: number;
+  monthly?: number;
+  yearly?: number;
+}
+
+/** BackupPolicySpec says when instances are backed up, and which of those backups stay. */
+export interface BackupPolicySpec {
+  cron: string;
+  /** "" is UTC */
+  time_zone?: string;
+  keep: BackupKeep;
+  /** "" is the default */
+  target?: string;
+  /** selects instances; "" selects all */
+  tag?: string;
+  /** for administrators */
+  all_projects?: boolean;
+}
+
+/** BackupPolicy is a policy with the state of its instances. */
+export interface BackupPolicy extends BackupPolicySpec {
+  id: string;
+  name: string;
+  project_id: string;
+  next_run: Time;
+  /** that it selects */
+  instances: number;
+  overdue: number;
+  /** OverdueInstances has up to 100 of them. Only administrators see those of other projects. */
+  overdue_instances: OverdueInstance[];
+}
+
+/** OverdueInstance is an instance whose backup has failed or is late. */
+export interface OverdueInstance {
+  id: string;
+  name: string;
+  last_backup: Time;
+  reason: string;
+}
+
 /** Capacity says how many more instances fit. The numbers are alternatives: they do not add up. */
 export interface Capacity {
   /** of the state that was counted */

@@ -1,0 +1,168 @@
+// Package backup moves the disks of a guest to the servers in chunks, and back. The driver opens the disks, and
+// the servers have the target with its keys.
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/kilonova-cloud/kilonova/internal/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// Servers makes the calls of package backups for an operation of this host. Each call has a time limit.
+type Servers interface {
+	Plan(ctx context.Context, op structs.OperationID) (*backups.Plan, error)
+	// Chunk calls a method that returns a backups.Reply. The caller must not change data afterwards.
+	Chunk(ctx context.Context, op structs.OperationID, method string, sum, data []byte) (*backups.Reply, error)
+	Commit(ctx context.Context, op structs.OperationID, result *backups.Result) error
+}
+
+// Mover executes the backups and restores of one host. It is safe for concurrent use.
+type Mover struct {
+	driver  driver.Driver
+	servers Servers
+	saving  chan struct{} // has an element while a backup runs, because two would share the scratch disk
+}
+
+// NewMover returns the mover for a host's driver.
+func NewMover(d driver.Driver, s Servers) *Mover {
+	return &Mover{driver: d, servers: s, saving: make(chan struct{}, 1)}
+}
+
+// Save sends the chunks that the target lacks, and has the servers write the manifest. quiesce makes it fail if a
+// running guest cannot be frozen.
+func (m *Mover) Save(ctx context.Context, spec *driver.InstanceSpec, quiesce bool) error {
+	select {
+	case m.saving <- struct{}{}:
+		defer func() { <-m.saving }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	op := structs.OperationID(spec.OperationID)
+	plan, err := m.awaitPlan(ctx, op)
+	if err != nil || len(plan.Disks) == 0 { // an earlier attempt has written the manifest
+		return err
+	}
+	req := &driver.OpenDisksRequest{Spec: spec, Quiesce: quiesce}
+	for _, d := range plan.Disks {
+		req.Names = append(req.Names, d.Name)
+	}
+	s := &sender{servers: m.servers, op: op, limit: rate.NewLimiter(rate.Inf, 0)}
+	if plan.Rate > 0 {
+		s.limit = rate.NewLimiter(rate.Limit(plan.Rate), backups.ChunkSize)
+	}
+	result := &backups.Result{}
+	err = m.open(ctx, req, plan, func(ctx context.Context, opened *driver.OpenedDisks, progress func()) error {
+		result.Running, result.Frozen = opened.Running, opened.Frozen
+		result.UEFIVariables, result.TPMState = opened.Firmware.UEFIVariables, opened.Firmware.TPMState
+		for _, d := range opened.Disks {
+			chunks, err := s.sendDisk(ctx, d, progress)
+			if err != nil {
+				return err
+			}
+			result.Disks = append(result.Disks, backups.Disk{Name: d.Name, Size: d.Size, Chunks: chunks})
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	// Only after its return has the driver confirmed that the exports were valid to the end.
+	return m.servers.Commit(ctx, op, result)
+}
+
+// awaitPlan waits for the end of a prune.
+func (m *Mover) awaitPlan(ctx context.Context, op structs.OperationID) (plan *backups.Plan, err error) {
+	err = wait.Poll(ctx, wait.Backoff{Min: 50 * time.Millisecond, Max: 5 * time.Second}, func() (bool, error) {
+		plan, err = m.servers.Plan(ctx, op)
+		return err == nil && !plan.Wait, err
+	})
+	return plan, err
+}
+
+const (
+	// stallTime ends a transfer that has not finished a chunk for that long.
+	stallTime = 10 * time.Minute
+	// openTimePerGiB is added for the first chunk, because the driver may copy the disks before it exports them.
+	openTimePerGiB = 2 * time.Minute
+)
+
+var errStalled = structs.Errorf(structs.KindTimeout, "the transfer has made no progress for %s", stallTime)
+
+// open calls use with the open disks, and ends it if it does not call progress in time.
+func (m *Mover) open(ctx context.Context, req *driver.OpenDisksRequest, plan *backups.Plan,
+	use func(ctx context.Context, opened *driver.OpenedDisks, progress func()) error) error {
+	opener, ok := m.driver.(driver.DiskOpener)
+	if !ok {
+		return structs.Errorf(structs.KindNotSupported, "the driver cannot open the disks of guests")
+	}
+	first := stallTime
+	for _, d := range plan.Disks {
+		first += time.Duration(d.Size>>30) * openTimePerGiB
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(first, func() { cancel(errStalled) })
+	defer watchdog.Stop()
+	progress := func() { watchdog.Reset(stallTime) }
+	err := opener.OpenDisks(ctx, req, func(ctx context.Context, opened *driver.OpenedDisks) error {
+		progress()
+		return use(ctx, opened, progress)
+	})
+	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
+		return errStalled
+	}
+	return err
+}
+
+// sender sends the chunks of one backup.
+type sender struct {
+	servers Servers
+	op      structs.OperationID
+	limit   *rate.Limiter
+}
+
+// sendDisk returns the chunks of a disk when the target has them all.
+func (s *sender) sendDisk(ctx context.Context, d driver.OpenedDisk, progress func()) (backups.Chunks, error) {
+	var mu sync.Mutex
+	sums := map[int64]backups.Sum{}
+	err := eachChunk(ctx, d, allocated(ctx, d), func(ctx context.Context, _ *nbd.Conn, c *chunk) error {
+		defer progress()
+		if c.zero() {
+			return nil
+		}
+		sum := sha256.Sum256(c.data)
+		mu.Lock()
+		sums[c.index] = sum
+		mu.Unlock()
+		return s.send(ctx, c, sum)
+	})
+	var chunks backups.Chunks
+	for index := range chunksIn(d.Size) {
+		if sum, ok := sums[index]; ok {
+			chunks = chunks.Add(index, sum)
+		}
+	}
+	return chunks, err
+}
+
+func (s *sender) send(ctx context.Context, c *chunk, sum backups.Sum) error {
+	reply, err := s.servers.Chunk(ctx, s.op, backups.MethodHas, sum[:], nil)
+	if err != nil || reply.Has {
+		return err
+	}
+	if err := s.limit.WaitN(ctx, len(c.data)); err != nil {
+		return err
+	}
+	_, err = s.servers.Chunk(ctx, s.op, backups.MethodPut, nil, c.take())
+	return err
+}

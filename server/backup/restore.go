@@ -1,0 +1,133 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/server/backup/target"
+	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// Restore begins to restore a backup to a new instance, or to the disks of its own.
+func (s *Service) Restore(ctx context.Context, caller policy.Caller, computing *compute.Service,
+	id structs.InstanceBackupID, req *api.BackupRestoreRequest) (*api.BackupRestore, error) {
+	rd, b, err := s.find(ctx, caller, RuleRestore, id)
+	if err != nil {
+		return nil, err
+	}
+	req.Name = strings.TrimSpace(req.Name)
+	if err := checkRestore(req); err != nil {
+		return nil, err
+	}
+	if err := backups.CheckRestorable(rd, id); err != nil {
+		return nil, err
+	}
+	m, err := s.Targets.describe(ctx, b)
+	if err != nil && !caller.IsAdmin() { // it names files and buckets
+		s.Logger.Warn("cannot read a manifest", "backup_id", id, "error", err)
+		return nil, structs.Errorf(structs.KindOf(err), "cannot read backup %s; an administrator sees why", id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if req.InPlace {
+		return s.rollBack(ctx, caller, rd, m, req)
+	}
+	c := &copier{computing: computing, caller: caller, rd: rd, manifest: m, req: req}
+	return c.create(ctx)
+}
+
+func checkRestore(req *api.BackupRestoreRequest) error {
+	forNew := req.Name+req.FlavorID+req.VolumeType+req.Zone+req.ProjectID != "" || len(req.Networks) > 0 || req.Stopped
+	switch {
+	case req.InPlace && forNew:
+		return invalid("a restore in place takes no name, flavor, network, volume type, zone or project, and " +
+			"always leaves the instance stopped")
+	case !req.InPlace && (req.Name == "" || req.InstanceID != ""):
+		return invalid("want either the name of a new instance, or a restore in place")
+	}
+	return nil
+}
+
+// rollBack restores a backup to the instance of which it was made, or to the one whose restore from it has broken
+// off.
+func (s *Service) rollBack(ctx context.Context, caller policy.Caller, rd state.Reader, m *target.Manifest,
+	req *api.BackupRestoreRequest) (*api.BackupRestore, error) {
+	id := structs.InstanceID(m.Instance.ID)
+	if req.InstanceID != "" {
+		id = structs.InstanceID(req.InstanceID)
+	}
+	ins, err := findInstance(rd, caller, RuleRestore, id)
+	if structs.IsKind(err, structs.KindNotFound) && req.InstanceID == "" {
+		return nil, conflict("instance %s of the backup does not exist: restore it to a new instance", id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if ins.VM == instances.VMActive {
+		return nil, conflict("instance %s is running: stop it first", id)
+	}
+	op := newOperation(caller, id, instances.OpRestoreBackup)
+	op.Args.StayOff, op.Args.Restore = true, ins.Incomplete
+	if ins.Incomplete == nil || string(ins.Incomplete.BackupID) != m.ID {
+		op.Args.Restore, err = sameDisks(rd, ins, m)
+		if err != nil {
+			return nil, err
+		}
+	}
+	begun, err := commands.OperationCreate.Propose(ctx, s.core, &instances.OperationCreateRequest{Operation: op,
+		Admin: caller.IsAdmin(), IfIndex: ins.ModifyIndex, Now: s.now()})
+	if err == nil && begun == "" {
+		return nil, conflict("instance %s has changed meanwhile: try again", id)
+	}
+	return &api.BackupRestore{InstanceID: string(id), RequestID: caller.RequestID, Notes: []string{}}, err
+}
+
+// hardwareProperties are the properties of an image on which the content of disks and firmware depends. A rebuild
+// may have changed them since a backup.
+var hardwareProperties = []string{"hw_firmware_type", "os_secure_boot", "hw_disk_bus", "hw_tpm_version"}
+
+// sameDisks returns the restore of an instance that has the disks of a backup.
+func sameDisks(rd state.Reader, ins *instances.Instance, m *target.Manifest) (*instances.Restore, error) {
+	const advice = "restore it to a new instance"
+	if string(ins.ID) != m.Instance.ID {
+		return nil, conflict("backup %s is of another instance than %s: %s", m.ID, ins.ID, advice)
+	}
+	for _, name := range hardwareProperties {
+		if ins.ImageProps[name] != m.Instance.ImageProperties[name] {
+			return nil, conflict("the instance has another %s than at the backup: %s", name, advice)
+		}
+	}
+	has, saved := namesOf(disksOf(rd, ins)), namesOf(m.Disks)
+	for _, d := range m.Disks {
+		if d.Volume != nil && !slices.Contains(has, d.Name) {
+			return nil, conflict("the instance lacks the backup's volume %s: attach it, or %s", d.Name, advice)
+		}
+	}
+	if !slices.Equal(slices.Sorted(slices.Values(has)), slices.Sorted(slices.Values(saved))) {
+		return nil, conflict("the instance has the disks [%s], and the backup has [%s]: detach newer volumes, or %s",
+			strings.Join(has, ", "), strings.Join(saved, ", "), advice)
+	}
+	for i, name := range saved {
+		if a := volumes.DiskOf(rd, ins.ID, structs.VolumeID(name)); a != nil && a.ReadOnly {
+			saved[i] = ""
+		}
+	}
+	return &instances.Restore{BackupID: structs.InstanceBackupID(m.ID), Disks: saved}, nil
+}
+
+func namesOf(disks []target.Disk) (names []string) {
+	for _, d := range disks {
+		names = append(names, d.Name)
+	}
+	return names
+}

@@ -6,9 +6,14 @@ import (
 	"net/url"
 )
 
-// Backup is a backup of an instance with all its disks.
+// Backup is a backup of an instance with all its disks, of a volume that no guest used, or of the cloud.
 type Backup struct {
-	ID           string `json:"id"`
+	ID   string `json:"id"`
+	Kind string `json:"kind"` // instance, volume or cloud
+	// SourceID and SourceName are those of the instance or volume, or the cluster's id and region.
+	SourceID   string `json:"source_id"`
+	SourceName string `json:"source_name"`
+	// InstanceID and InstanceName repeat them for an instance.
 	InstanceID   string `json:"instance_id"`
 	InstanceName string `json:"instance_name"`
 	ProjectID    string `json:"project_id"`
@@ -22,10 +27,12 @@ type Backup struct {
 	Disks       int    `json:"disks"`
 	SizeBytes   int64  `json:"size_bytes"` // of the disks
 	DataBytes   int64  `json:"data_bytes"` // of their parts that are not zero
-	CreatedAt   Time   `json:"created_at"`
-	Verifying   bool   `json:"verifying"`
-	VerifiedAt  Time   `json:"verified_at"`
-	// UpkeepError says why the last verification or deletion among the instance's backups has failed.
+	// LostFiles counts the images and objects that a backup of the cloud lacks, because no server had their data.
+	LostFiles  int  `json:"lost_files"`
+	CreatedAt  Time `json:"created_at"`
+	Verifying  bool `json:"verifying"`
+	VerifiedAt Time `json:"verified_at"`
+	// UpkeepError says why the last verification or deletion among the source's backups has failed.
 	UpkeepError string `json:"upkeep_error"`
 }
 
@@ -35,7 +42,7 @@ type BackupRequest struct {
 	Target     string `json:"target,omitempty"` // "" is the default
 }
 
-// BackupRestoreRequest restores a backup to a new instance with a name, or in place.
+// BackupRestoreRequest restores a backup to a new instance with a name, in place, or to a new volume.
 type BackupRestoreRequest struct {
 	Name     string `json:"name,omitempty"`
 	FlavorID string `json:"flavor_id,omitempty"` // "" is the old flavor
@@ -50,13 +57,19 @@ type BackupRestoreRequest struct {
 	InPlace bool `json:"in_place,omitempty"`
 	// InstanceID names another instance for InPlace, whose restore from this backup has broken off.
 	InstanceID string `json:"instance_id,omitempty"`
+
+	// Volume is the name of a new volume that gets one disk. It takes VolumeType, Zone and ProjectID.
+	Volume string `json:"volume,omitempty"`
+	// Disk counts from 0, which is the root disk. It may be nil if the backup has only one.
+	Disk *int `json:"disk,omitempty"`
 }
 
-// BackupRestore is a restore that has begun. The instance's operations show its progress.
+// BackupRestore is a restore that has begun. The instance's operations show its progress, or the volume's status.
 type BackupRestore struct {
 	InstanceID string   `json:"instance_id"`
+	VolumeID   string   `json:"volume_id,omitempty"`
 	RequestID  string   `json:"request_id"` // of those operations
-	Notes      []string `json:"notes"`      // how a new instance differs from the old one
+	Notes      []string `json:"notes"`      // how a new instance or volume differs from the old one
 }
 
 // BackupKeep counts the backups of an instance that stay: the last ones, and the newest one in each of so many
@@ -77,7 +90,7 @@ type BackupPolicySpec struct {
 	Keep        BackupKeep `json:"keep"`
 	Target      string     `json:"target,omitempty"`       // "" is the default
 	Tag         string     `json:"tag,omitempty"`          // selects instances; "" selects all
-	AllProjects bool       `json:"all_projects,omitempty"` // for administrators
+	AllProjects bool       `json:"all_projects,omitempty"` // also the cloud and detached volumes; for administrators
 }
 
 // BackupPolicy is a policy with the state of its instances.
@@ -88,13 +101,17 @@ type BackupPolicy struct {
 	ProjectID string `json:"project_id"`
 	NextRun   Time   `json:"next_run"`
 	Instances int    `json:"instances"` // that it selects
-	Overdue   int    `json:"overdue"`
+	Volumes   int    `json:"volumes"`   // that it selects by themselves
+	// Pending counts the backups that are due, and have not failed since they became so.
+	Pending int `json:"pending"`
+	Overdue int `json:"overdue"` // instances, volumes, and the cloud
 	// OverdueInstances has up to 100 of them. Only administrators see those of other projects.
 	OverdueInstances []OverdueInstance `json:"overdue_instances"`
 }
 
-// OverdueInstance is an instance whose backup has failed or is late.
+// OverdueInstance is an instance, or another source, whose backup has failed or is late.
 type OverdueInstance struct {
+	Kind       string `json:"kind"` // as in Backup
 	ID         string `json:"id"`
 	Name       string `json:"name"`
 	LastBackup Time   `json:"last_backup"`
@@ -166,6 +183,12 @@ func (c *Client) BackupPolicy(ctx context.Context, name string) (p BackupPolicy,
 // SetBackupPolicy creates or replaces a policy.
 func (c *Client) SetBackupPolicy(ctx context.Context, name string, spec BackupPolicySpec) (p BackupPolicy, err error) {
 	err = c.put(ctx, backupPolicyPath(name), spec, &p)
+	return p, err
+}
+
+// RunBackupPolicy makes all backups of a policy due. They have ended when its Pending is 0.
+func (c *Client) RunBackupPolicy(ctx context.Context, name string) (p BackupPolicy, err error) {
+	err = c.exchange(ctx, http.MethodPost, backupPolicyPath(name)+"/run", nil, struct{}{}, &p)
 	return p, err
 }
 

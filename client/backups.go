@@ -62,16 +62,16 @@ func askServers[Resp any](ctx context.Context, b *backupServers, method string,
 	return resp, err
 }
 
-func (b *backupServers) Plan(ctx context.Context, op structs.OperationID) (*backups.Plan, error) {
-	return askServers[backups.Plan](ctx, b, backups.MethodPlan, &backups.Request{OperationID: op})
+func (b *backupServers) Plan(ctx context.Context, work backups.Work) (*backups.Plan, error) {
+	return askServers[backups.Plan](ctx, b, backups.MethodPlan, &backups.Request{Work: work})
 }
 
-func (b *backupServers) Chunk(ctx context.Context, op structs.OperationID, method string,
+func (b *backupServers) Chunk(ctx context.Context, work backups.Work, method string,
 	sum, data []byte) (*backups.Reply, error) {
-	return askServers[backups.Reply](ctx, b, method, &backups.Request{OperationID: op, Sum: sum, Data: data})
+	return askServers[backups.Reply](ctx, b, method, &backups.Request{Work: work, Sum: sum, Data: data})
 }
 
-func (b *backupServers) Commit(ctx context.Context, op structs.OperationID, result *backups.Result) error {
+func (b *backupServers) Commit(ctx context.Context, work backups.Work, result *backups.Result) error {
 	encoded, err := structs.Encode(result)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (b *backupServers) Commit(ctx context.Context, op structs.OperationID, resu
 		}
 		defer stream.Close()
 		for _, part := range parts {
-			if stream.Send(&backups.Request{HostID: b.h.cfg.ID, OperationID: op, Data: part}) != nil {
+			if stream.Send(&backups.Request{HostID: b.h.cfg.ID, Work: work, Data: part}) != nil {
 				break // Recv has the reason
 			}
 		}

@@ -88,6 +88,7 @@ func newHost(c *Client, cfg HostConfig) *Host {
 	h := &Host{c: c, cfg: cfg, reserved: cfg.Reserved, kick: make(chan struct{}, 1), compare: make(chan struct{}, 1),
 		out: outbox{wake: make(chan struct{}, 1)}, askCaps: true, lease: newHostLease()}
 	h.volumes = volume.New(volume.Config{HostID: cfg.ID, Upload: h.upload, Scratch: c.cfg.Scratch,
+		Backups: backup.NewMover(nil, &backupServers{h: h}),
 		Image: func(ctx context.Context, img *images.Image, formats []string) (*driver.Image, func(), error) {
 			return c.cfg.Images.Get(ctx, img, formats)
 		}, Logger: c.logger.With("host", cfg.Name)})

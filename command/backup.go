@@ -20,17 +20,21 @@ var backupResource = newResource(resource{word: "backup", noun: "backup", api: (
 
 type backupView struct {
 	ID          string   `json:"id" column:"ID"`
-	Instance    string   `json:"instance_name" column:"Instance"`
+	Kind        string   `json:"kind" column:"Kind"`
+	Source      string   `json:"source_name" column:"Source"`
 	Created     timeText `json:"created_at" column:"Created"`
 	Status      string   `json:"status" column:"Status"`
 	Data        size     `json:"data_bytes" column:"Data"`
 	Policy      string   `json:"policy" column:"Policy"`
 	Target      string   `json:"target" column:"Target"`
+	SourceID    string   `json:"source_id"`
 	InstanceID  string   `json:"instance_id"`
+	Instance    string   `json:"instance_name"`
 	ProjectID   string   `json:"project_id"`
 	Disks       int      `json:"disks"`
 	Size        size     `json:"size_bytes"`
 	Consistency string   `json:"consistency"`
+	LostFiles   int      `json:"lost_files"`
 	Verified    timeText `json:"verified_at"`
 	Error       string   `json:"error"`
 	UpkeepError string   `json:"upkeep_error"`
@@ -132,7 +136,7 @@ func backupListCommand() *definition {
 	return backupResource.command(definition{name: "list", usage: "[options] [INSTANCE]", max: 1, output: true,
 		synopsis: "List backups",
 		prose: "Lists the backups of the project or of an instance, newest first. Name a deleted instance by its " +
-			"last name or its id.",
+			"last name or its id; the name or id of a volume works too. Those of the cloud need -all-projects.",
 		flags: func(set *flag.FlagSet) { allProjectsFlag(set, backupResource, &allProjects) },
 	}, func(ctx context.Context, q *request) error {
 		items, err := backupResource.list(ctx, q.in, pick(allProjects, backupResource.allProjects, nil), true)
@@ -150,12 +154,12 @@ func backupListCommand() *definition {
 	})
 }
 
-// backupsOf returns the backups of the instance with an id, and those of instances that had the name or id asked.
+// backupsOf returns the backups of the instance with an id, and those of sources that had the name or id asked.
 func backupsOf(all []record, asked, id string) []record {
 	found := []record{}
 	for _, item := range all {
-		own := item.text("instance_id")
-		if own == id || item.text("instance_name") == asked || (idPrefix.MatchString(asked) && beginsWith(own, asked)) {
+		own := item.text("source_id")
+		if own == id || item.text("source_name") == asked || (idPrefix.MatchString(asked) && beginsWith(own, asked)) {
 			found = append(found, item)
 		}
 	}
@@ -165,7 +169,7 @@ func backupsOf(all []record, asked, id string) []record {
 func backupVerifyCommand() *definition {
 	return backupResource.command(definition{name: "verify", usage: "[options] ID...", min: 1, max: -1,
 		synopsis: "Check that backups can be read",
-		prose: "Has a server read all data of a backup, and of the instance's others in that target. It fails " +
+		prose: "Has a server read all data of a backup, and of its source's others in that target. It fails " +
 			"if the backup is damaged. The cluster also does this once a week.",
 	}, func(ctx context.Context, q *request) error {
 		begin := func(item record) error {
@@ -204,7 +208,7 @@ func backupDeleteCommand() *definition {
 	var forget bool
 	return backupResource.command(definition{name: "delete", usage: "[options] ID...", min: 1, max: -1,
 		synopsis: "Delete backups",
-		prose: "Deletes backups, and waits until their data is removed. The other backups of their instances stay " +
+		prose: "Deletes backups, and waits until their data is removed. The other backups of their sources stay " +
 			"whole. There is no confirmation.",
 		flags: func(set *flag.FlagSet) {
 			set.BoolVar(&forget, "forget", false, "Remove only the record, for a target that is gone; for "+

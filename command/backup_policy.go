@@ -38,6 +38,7 @@ func init() {
 	registerParent(groupNone, r.word, "Manage schedules of backups",
 		"Manages the policies that back instances up on a schedule, and expire old backups.")
 	register(backupPolicySetCommand)
+	register(backupPolicyRunCommand)
 	register(func() *definition { return listCommand[backupPolicyView](r, "Lists the policies of the project.") })
 	register(func() *definition {
 		return deleteCommand(r, "Deletes policies. Their backups stay until they are deleted.", nil)
@@ -100,8 +101,8 @@ func backupPolicySetCommand() *definition {
 			set.Var((*backupKeep)(&spec.Keep), "keep", "`COUNTS` of backups, such as daily=7,weekly=4,monthly=6; also "+
 				"last, hourly and yearly")
 			set.StringVar(&spec.Tag, "tag", "", "Back up only the instances with this `TAG`")
-			set.BoolVar(&spec.AllProjects, "all-projects", false, "Back up the instances of all projects; for "+
-				"administrators")
+			set.BoolVar(&spec.AllProjects, "all-projects", false, "Back up the instances of all projects, the volumes "+
+				"that no guest uses, and the cloud's state with its images and objects; for administrators")
 			targetFlag(set, &spec.Target)
 		},
 	}, func(ctx context.Context, q *request) error {
@@ -110,10 +111,76 @@ func backupPolicySetCommand() *definition {
 			return err
 		}
 		return q.print(p, func(w io.Writer) {
-			_, _ = fmt.Fprintf(w, "%s  %d %s, next run %s\n", p.Name, p.Instances,
-				pick(p.Instances == 1, "instance", "instances"), moment(p.NextRun.Time))
+			_, _ = fmt.Fprintf(w, "%s  %s, next run %s\n", p.Name, sourcesOf(p), moment(p.NextRun.Time))
 		})
 	})
+}
+
+// sourcesOf says what a policy selects.
+func sourcesOf(p api.BackupPolicy) string {
+	instances := fmt.Sprint(p.Instances, pick(p.Instances == 1, " instance", " instances"))
+	if !p.AllProjects {
+		return instances
+	}
+	return fmt.Sprintf("the cloud, %s and %d detached %s", instances, p.Volumes, pick(p.Volumes == 1, "volume", "volumes"))
+}
+
+func printOverdue(w io.Writer, p api.BackupPolicy) {
+	rows := [][]string{{"Overdue", "ID", "Name", "Last backup", "Reason"}}
+	for _, o := range p.OverdueInstances {
+		rows = append(rows, []string{o.Kind, o.ID, o.Name, cmp.Or(moment(o.LastBackup.Time), "never"), o.Reason})
+	}
+	if len(rows) > 1 {
+		_, _ = fmt.Fprintln(w)
+		table(w, rows)
+	}
+}
+
+func backupPolicyRunCommand() *definition {
+	var detach bool
+	return backupPolicyResource.command(definition{name: "run", usage: "[options] ID|NAME", min: 1, max: 1,
+		synopsis: "Make the backups of a policy at once", output: true,
+		prose: "Makes all backups of a policy as at a time of its schedule, and waits for them. It fails if one " +
+			"does. They count for -keep like the others.",
+		flags: func(set *flag.FlagSet) { detachFlag(set, &detach) },
+	}, func(ctx context.Context, q *request) error {
+		id, err := q.idOf(ctx, backupPolicyResource, q.args[0])
+		if err != nil {
+			return err
+		}
+		p, err := q.connection.native.RunBackupPolicy(ctx, id)
+		if err == nil && !detach {
+			p, err = q.awaitPolicy(ctx, id)
+		}
+		if err != nil {
+			return err
+		}
+		failed := !detach && p.Overdue > 0
+		err = q.print(p, func(w io.Writer) {
+			_, _ = fmt.Fprintf(w, "%s  %s\n", p.Name, sourcesOf(p))
+			printOverdue(w, p)
+		})
+		if err == nil && failed {
+			return fmt.Errorf("%d of the backups have failed; the policy tries them again", p.Overdue)
+		}
+		return err
+	})
+}
+
+func (q *request) awaitPolicy(ctx context.Context, id string) (p api.BackupPolicy, err error) {
+	line := startProgress(q.Err, q.Terminal)
+	defer line.Stop()
+	err = pollNative(ctx, func() (_ bool, err error) {
+		p, err = q.connection.native.BackupPolicy(ctx, id)
+		if err == nil {
+			line.Say("backups: %d to go", p.Pending)
+		}
+		return p.Pending == 0, err
+	})
+	if ctx.Err() != nil {
+		line.Note("No longer waiting; the backups go on. `kilonova backup policy status %s` shows their state.", id)
+	}
+	return p, err
 }
 
 func showBackupPolicy(ctx context.Context, q *request) error {
@@ -122,19 +189,13 @@ func showBackupPolicy(ctx context.Context, q *request) error {
 		if err := item.into(&p); err != nil {
 			return err
 		}
-		rows := [][]string{{"Overdue instance", "Name", "Last backup", "Reason"}}
-		for _, o := range p.OverdueInstances {
-			rows = append(rows, []string{o.ID, o.Name, cmp.Or(moment(o.LastBackup.Time), "never"), o.Reason})
-		}
 		return q.print(p, func(w io.Writer) {
 			details(w, [][2]string{{"Name", p.Name}, {"ID", p.ID}, {"Cron", p.Cron}, {"Time zone", p.TimeZone},
 				{"Keep", backupKeep(p.Keep).String()}, {"Target", p.Target}, {"Tag", p.Tag},
 				{"All projects", yesNo(p.AllProjects)}, {"Next run", moment(p.NextRun.Time)},
-				{"Instances", strconv.Itoa(p.Instances)}, {"Overdue", strconv.Itoa(p.Overdue)}})
-			if len(rows) > 1 {
-				_, _ = fmt.Fprintln(w)
-				table(w, rows)
-			}
+				{"Instances", strconv.Itoa(p.Instances)}, {"Volumes", strconv.Itoa(p.Volumes)},
+				{"Pending", strconv.Itoa(p.Pending)}, {"Overdue", strconv.Itoa(p.Overdue)}})
+			printOverdue(w, p)
 		})
 	})
 }

@@ -95,7 +95,7 @@ func eventKeys(e event.Event) (project, id string) {
 	case *jobs.Run:
 		return string(v.ProjectID), v.Job
 	case *backups.Backup:
-		return string(v.ProjectID), string(v.InstanceID)
+		return string(v.ProjectID), v.SourceID
 	case *backups.Policy:
 		return string(v.ProjectID), ""
 	case *moves.Drain:

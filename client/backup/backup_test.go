@@ -28,14 +28,14 @@ type memory struct {
 	calls  map[string]int
 }
 
-func (m *memory) Plan(context.Context, structs.OperationID) (*backups.Plan, error) {
+func (m *memory) Plan(context.Context, backups.Work) (*backups.Plan, error) {
 	if m.saved != nil {
 		return &backups.Plan{Machine: m.saved.Machine}, nil
 	}
 	return &backups.Plan{Machine: backups.Machine{Disks: []backups.Disk{{Name: "v"}}}}, nil
 }
 
-func (m *memory) Chunk(_ context.Context, _ structs.OperationID, method string,
+func (m *memory) Chunk(_ context.Context, _ backups.Work, method string,
 	sum, data []byte) (*backups.Reply, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,7 +51,7 @@ func (m *memory) Chunk(_ context.Context, _ structs.OperationID, method string,
 	return &backups.Reply{Has: has, Data: data}, nil
 }
 
-func (m *memory) Commit(_ context.Context, _ structs.OperationID, result *backups.Result) error {
+func (m *memory) Commit(_ context.Context, _ backups.Work, result *backups.Result) error {
 	m.saved = result
 	return nil
 }

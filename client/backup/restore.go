@@ -22,8 +22,8 @@ var errChecked = errors.New("the disks were only checked")
 // Check returns nil if Fill has all that it needs: the servers can read each chunk, and the guest's disks can be
 // written and are large enough. It changes nothing.
 func (m *Mover) Check(ctx context.Context, spec *driver.InstanceSpec) error {
-	op := structs.OperationID(spec.OperationID)
-	plan, err := m.servers.Plan(ctx, op)
+	work := workOf(spec)
+	plan, err := m.servers.Plan(ctx, work)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (m *Mover) Check(ctx context.Context, spec *driver.InstanceSpec) error {
 				break
 			}
 			group.Go(func() error {
-				_, err := m.servers.Chunk(running, op, backups.MethodCheck, sum[:], nil)
+				_, err := m.servers.Chunk(running, work, backups.MethodCheck, sum[:], nil)
 				return err
 			})
 		}
@@ -55,23 +55,26 @@ func (m *Mover) Check(ctx context.Context, spec *driver.InstanceSpec) error {
 // Fill makes the disks of a stopped guest equal to a backup. It writes only the chunks that differ, so it also
 // continues an earlier call.
 func (m *Mover) Fill(ctx context.Context, spec *driver.InstanceSpec) error {
-	op := structs.OperationID(spec.OperationID)
-	plan, err := m.servers.Plan(ctx, op)
+	work := workOf(spec)
+	plan, err := m.servers.Plan(ctx, work)
 	if err != nil {
 		return err
 	}
-	req := writeRequest(spec, plan)
-	return m.open(ctx, req, plan, func(ctx context.Context, opened *driver.OpenedDisks, progress func()) error {
+	return m.open(ctx, writeRequest(spec, plan), plan, m.filler(work, plan))
+}
+
+func (m *Mover) filler(work backups.Work, plan *backups.Plan) useFunc {
+	return func(ctx context.Context, opened *driver.OpenedDisks, progress func()) error {
 		if err := checkSizes(plan, opened); err != nil {
 			return err
 		}
 		for i, d := range opened.Disks {
-			if err := m.fillDisk(ctx, op, d, plan.Disks[i], progress); err != nil {
+			if err := m.fillDisk(ctx, work, d, plan.Disks[i], progress); err != nil {
 				return err
 			}
 		}
 		return nil
-	})
+	}
 }
 
 func writeRequest(spec *driver.InstanceSpec, plan *backups.Plan) *driver.OpenDisksRequest {
@@ -98,7 +101,7 @@ func checkSizes(plan *backups.Plan, opened *driver.OpenedDisks) error {
 }
 
 // fillDisk writes one disk. If that has grown since the backup, the rest becomes zero.
-func (m *Mover) fillDisk(ctx context.Context, op structs.OperationID, d driver.OpenedDisk, saved backups.Disk,
+func (m *Mover) fillDisk(ctx context.Context, work backups.Work, d driver.OpenedDisk, saved backups.Disk,
 	progress func()) error {
 	sums := maps.Collect(saved.Chunks.All())
 	indexes := slices.AppendSeq(allocated(ctx, d), maps.Keys(sums))
@@ -120,7 +123,7 @@ func (m *Mover) fillDisk(ctx context.Context, op structs.OperationID, d driver.O
 		if !wanted || (!isZero(data) && sha256.Sum256(data) == sum) {
 			return nil
 		}
-		reply, err := m.servers.Chunk(ctx, op, backups.MethodGet, sum[:], nil)
+		reply, err := m.servers.Chunk(ctx, work, backups.MethodGet, sum[:], nil)
 		if err != nil {
 			return err
 		}

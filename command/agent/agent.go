@@ -378,10 +378,10 @@ func (a *agent) newServer() error {
 		return err
 	}
 	a.newFederation()
-	if err := a.newBackups(); err != nil {
+	if err := a.openObjects(cfg.DataDir); err != nil {
 		return err
 	}
-	return a.openObjects(cfg.DataDir)
+	return a.newBackups()
 }
 
 func (a *agent) startGossip(ctx context.Context) error {

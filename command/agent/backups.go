@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
+	"github.com/kilonova-cloud/kilonova/version"
 )
 
 // keepBackups adds the duty for the policies of backups. It waits for newBackups, because a server can
@@ -29,7 +30,8 @@ func (a *agent) keepBackups(cfg *cluster.Config) {
 func (a *agent) newBackups() error {
 	conf := &a.config.Server.Backup
 	all := conf.TargetOptions()
-	targets := &backup.Targets{Default: conf.DefaultTarget, Peers: a.otherServers, Pool: a.pool}
+	targets := &backup.Targets{Default: conf.DefaultTarget, ServerID: a.server.ID(), Peers: a.otherServers,
+		Pool: a.pool}
 	if conf.Local {
 		local, err := a.config.OpenLocalBackupTarget()
 		if err != nil {
@@ -44,8 +46,9 @@ func (a *agent) newBackups() error {
 		}
 		targets.Own = append(targets.Own, t)
 	}
-	o := backup.Options{Targets: targets, ServerID: a.server.ID(), Rate: int64(conf.BandwidthMiB) << 20,
-		Logger: a.logger.Named("backups")}
+	o := backup.Options{Targets: targets, Rate: int64(conf.BandwidthMiB) << 20, Logger: a.logger.Named("backups"),
+		Cloud: backup.Cloud{Objects: a.objects.Load(), Images: a.images.Stores, Keys: a.readKeys,
+			Version: version.Get().Version}}
 	if conf.QuotaGiB >= 0 {
 		o.Quota = new(int64(conf.QuotaGiB) << 30)
 	}

@@ -8,10 +8,10 @@ import (
 	"strconv"
 )
 
-// killCopier kills the guest's QEMU if that has one of the guest's scratch files open, which tells it from the
+// killCopier kills a guest's QEMU if that has one of the folder's scratch files open, which tells it from the
 // QEMU of another libvirt on the machine. A QEMU that waits for the end of a job ignores libvirt's SIGTERM while
 // its processors run, and libvirt's SIGKILL follows only after ten seconds, which is the whole margin of a lease.
-func killCopier(g *guest) {
+func killCopier(f folder) {
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range processes {
 		name, _ := os.ReadFile(filepath.Join(dir, "comm"))
@@ -23,7 +23,7 @@ func killCopier(g *guest) {
 		if err != nil {
 			continue
 		}
-		if slices.ContainsFunc(g.folder.scratchFiles(), func(path string) bool { return hasOpen(dir, path) }) {
+		if slices.ContainsFunc(f.scratchFiles(), func(path string) bool { return hasOpen(dir, path) }) {
 			_ = process.Kill()
 		}
 		_ = process.Release()

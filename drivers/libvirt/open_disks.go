@@ -109,15 +109,15 @@ func (h *host) cutOffBackup(ctx context.Context, ref driver.InstanceRef) {
 	if repeated, _ := h.fences.Done(ref, "stop"); repeated {
 		return
 	}
+	// Before any call about the guest: libvirt may be waiting in QEMU's monitor for the end of the job.
+	killCopier(newFolder(h.cfg.InstancesDir, ref.InstanceID))
 	if g, _ := h.find(ctx, ref.InstanceID); g != nil {
-		killCopier(g)
 		_ = h.powerOff(ctx, g)
 	}
 }
 
-// OpenDisks implements driver.DiskOpener with qemu-storage-daemon. That opens the disks of a guest that is
-// off. A running guest's QEMU first copies its disks to scratch files: it could export them itself, but
-// QEMU 7.2 aborts when the reader of such an export disconnects.
+// OpenDisks implements driver.DiskOpener. qemu-storage-daemon opens the disks of a guest that is off. A running
+// guest's QEMU exports them itself (pull.go), or else copies them to scratch files for that daemon.
 func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
 	use func(context.Context, *driver.OpenedDisks) error) error {
 	h, g, unlock, err := d.beginPower(ctx, req.Spec.InstanceRef)
@@ -188,15 +188,9 @@ func (o *opening) run(ctx context.Context, use func(context.Context, []driver.Op
 	}
 	o.result.Running = p.on()
 	if p.on() && len(exports.Sources) > 0 {
-		defer h.releaseScratch(g)
-		exports.Sources, err = o.copyToScratch(ctx, p, exports.Sources, readFirmware)
-		watched, stop := o.watchSpace(ctx) // the disks of guests may grow while the copies are read
-		defer stop()
-		ctx = watched
-	} else {
-		err = cmp.Or(o.connectVolumes(ctx, exports.Sources), readFirmware())
+		return o.readRunning(ctx, p, exports, readFirmware, use)
 	}
-	if err != nil {
+	if err := cmp.Or(o.connectVolumes(ctx, exports.Sources), readFirmware()); err != nil {
 		return err
 	}
 	o.unlock()
@@ -205,6 +199,33 @@ func (o *opening) run(ctx context.Context, use func(context.Context, []driver.Op
 		return err
 	}
 	return firmware.write(ctx, replacement)
+}
+
+// readRunning calls use with the disks of a running guest as of one moment, and begun right after that moment.
+func (o *opening) readRunning(ctx context.Context, p power, exports disktool.Exports, begun func() error,
+	use func(context.Context, []driver.OpenedDisk) error) (err error) {
+	h, g := o.host, o.guest
+	defer h.releaseScratch(g)
+	ctx, stop := o.watchSpace(ctx)
+	defer stop()
+	defer func() {
+		err = cmp.Or(context.Cause(ctx), err)
+	}()
+	if h.survivesReaders(ctx, g) {
+		disks, err := o.beginPull(ctx, p, exports.Sources, begun)
+		if err == nil {
+			return o.pull(ctx, disks, use)
+		}
+		if ctx.Err() != nil || isKind(err, driver.KindConflict) { // a freeze would fail again
+			return err
+		}
+		h.log.Warn("QEMU does not export the disks, copying them", "instance_id", g.id, "error", err)
+	}
+	exports.Sources, err = o.copyToScratch(ctx, p, exports.Sources, begun)
+	if err != nil {
+		return err
+	}
+	return h.storage.qemuImg.Serve(ctx, exports, use)
 }
 
 // sources finds the disks of the request.

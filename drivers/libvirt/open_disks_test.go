@@ -7,6 +7,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -92,6 +94,39 @@ func TestOpenDisksAreOfOneMoment(t *testing.T) {
 	})
 }
 
+// pulls reports whether the installed QEMU is to export disks itself.
+func (h *testHost) pulls() bool {
+	version, err := call(h.t.Context(), h.host.link, "ask", func(s *session) (uint64, error) { return s.ConnectGetVersion() })
+	must(h.t, err)
+	return version >= 10_000_000
+}
+
+func TestGuestSurvivesTheReaderOfItsDisks(t *testing.T) {
+	b := realBed(t)
+	h := b.host(t, nil)
+	volume, spec := b.blankVolume(t, "vdc"), b.spec(t, "reader")
+	spec.EphemeralGiB, spec.Volumes = 1, []driver.Volume{volume.Volume}
+	started := h.create(spec).StartedAt
+	l := logIn(t, h.Driver, spec.InstanceID)
+	defer l.close()
+	l.writeBlocks()
+	req := &driver.OpenDisksRequest{Spec: next(spec), Names: []string{driver.EphemeralDiskName(0), volume.ID}}
+	h.open(req, func(opened *driver.OpenedDisks, _ []*nbd.Conn) {
+		for _, d := range slices.Repeat(opened.Disks, 5) {
+			require.Equal(t, h.pulls(), d.Socket == h.guest(spec).folder.privateSocket())
+			reader := exec.Command("qemu-img", "bench", "-c", "1000000000", "-d", "16", "-s", "1M", "-f", "raw",
+				fmt.Sprintf("nbd+unix:///%s?socket=%s", d.Export, d.Socket))
+			must(t, reader.Start())
+			volume.awaitWrites()
+			must(t, reader.Process.Kill())
+			require.EqualError(t, reader.Wait(), "signal: killed")
+		}
+	})
+	require.NoFileExists(t, h.guest(spec).folder.privateSocket())
+	require.Equal(t, started, inspect(t, h.Driver, spec.InstanceID).StartedAt)
+	l.requireAllBlocks(volume)
+}
+
 func TestBackupJobEndsEarly(t *testing.T) {
 	t.Parallel()
 	b := realBed(t)
@@ -105,7 +140,10 @@ func TestBackupJobEndsEarly(t *testing.T) {
 	h.host.spaceOf = func(string) (int64, int64, error) { return 0, free.Load(), nil }
 	open := func(ctx context.Context) error {
 		req := &driver.OpenDisksRequest{Spec: next(spec), Names: []string{driver.RootDisk, volume.ID}}
-		return h.OpenDisks(ctx, req, func(context.Context, *driver.OpenedDisks) error { return nil })
+		return h.OpenDisks(ctx, req, func(ctx context.Context, _ *driver.OpenedDisks) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
 	}
 	awaitJob := func(want bool) {
 		t.Helper()
@@ -137,9 +175,14 @@ func TestBackupJobEndsEarly(t *testing.T) {
 	}
 
 	free.Store(400 * mib)
-	err := open(t.Context())
-	wantKind(t, err, driver.KindExhausted)
-	require.ErrorContains(t, err, "needs 266 MiB in "+h.host.cfg.InstancesDir)
+	tooLarge := &driver.OpenDisksRequest{Spec: next(spec), Names: []string{driver.RootDisk, volume.ID}}
+	err := h.OpenDisks(t.Context(), tooLarge, func(context.Context, *driver.OpenedDisks) error { return nil })
+	if h.pulls() {
+		must(t, err)
+	} else {
+		wantKind(t, err, driver.KindExhausted)
+		require.ErrorContains(t, err, "needs 266 MiB in "+h.host.cfg.InstancesDir)
+	}
 	wantKind(t, interrupt(func(func()) { free.Store(100 * mib) }), driver.KindExhausted)
 	require.ErrorIs(t, interrupt(func(cancel func()) { cancel() }), context.Canceled)
 	whileRead := &driver.OpenDisksRequest{Spec: next(spec), Names: []string{driver.RootDisk}}

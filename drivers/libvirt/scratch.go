@@ -1,7 +1,6 @@
 package libvirt
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -21,8 +20,9 @@ import (
 
 // Scratch files hold the copies of a running guest's disks. A write of the guest fails if QEMU cannot copy
 // the old data first, so they must never run out of space. The driver reserves the space, and ends the job
-// when the file system gets full all the same. The files exist from before the freeze until the job is known
-// to be over, so they also tell a new driver which guests to look at.
+// when the file system gets full all the same. Only a job that exports the disks may run without the reserve.
+// The files exist from before the freeze until the job is known to be over, so they also tell a new driver
+// which guests to look at.
 const (
 	scratchPrefix = "backup-"
 	// spacePoll is how often the free space is read during a copy.
@@ -42,7 +42,25 @@ type scratch struct {
 // copyToScratch copies disks of a running guest as of one moment, and returns the copies. It calls begun
 // right after that moment. The caller calls releaseScratch, also after an error.
 func (o *opening) copyToScratch(ctx context.Context, p power, sources []disktool.Source,
-	begun func() error) ([]disktool.Source, error) {
+	begun func() error) (copies []disktool.Source, _ error) {
+	job := &backupJob{}
+	files, err := o.beginJob(ctx, p, job, sources)
+	if err != nil {
+		return nil, err
+	}
+	if err := begun(); err != nil {
+		return nil, err
+	}
+	o.unlock()
+	for i, s := range files {
+		copies = append(copies, disktool.Source{Name: sources[i].Name, Disk: s.file})
+	}
+	return copies, o.host.awaitBackup(ctx, o.guest, job)
+}
+
+// beginJob makes a scratch file for each source, and begins the job with them.
+func (o *opening) beginJob(ctx context.Context, p power, job *backupJob,
+	sources []disktool.Source) (files []*scratch, err error) {
 	h, g := o.host, o.guest
 	if err := h.removeScratch(ctx, g.id); err != nil {
 		return nil, err
@@ -50,12 +68,9 @@ func (o *opening) copyToScratch(ctx context.Context, p power, sources []disktool
 	// Only this call needs the key, so the files are useless to anyone else.
 	key := []byte(rand.Text())
 	secret, secretID := domain.ScratchSecret(g.id, key)
-	job := &backupJob{what: o.what(), mustFreeze: o.req.Quiesce, flags: golibvirt.DomainBackupBeginReuseExternal}
-	var (
-		files     []*scratch
-		copies    []disktool.Source
-		encrypted bool
-	)
+	job.what, job.mustFreeze = o.what(), o.req.Quiesce
+	job.flags = golibvirt.DomainBackupBeginReuseExternal
+	encrypted := false
 	for i, source := range sources {
 		s, err := o.planScratch(ctx, source)
 		if err != nil {
@@ -68,9 +83,8 @@ func (o *opening) copyToScratch(ctx context.Context, p power, sources []disktool
 		}
 		job.add(s.target, s.file)
 		files = append(files, s)
-		copies = append(copies, disktool.Source{Name: source.Name, Disk: s.file})
 	}
-	if err := o.makeScratch(ctx, files); err != nil {
+	if err := o.makeScratch(ctx, files, job.socket == ""); err != nil {
 		return nil, err
 	}
 	if encrypted {
@@ -82,7 +96,8 @@ func (o *opening) copyToScratch(ctx context.Context, p power, sources []disktool
 			_ = do(h.ctx, h.link, job.what, func(s *session) error { return s.SecretUndefine(defined) })
 		}()
 	}
-	return copies, o.runBackup(ctx, p, job, begun)
+	o.result.Frozen, err = h.beginBackup(ctx, g, p, job)
+	return files, err
 }
 
 func isEncrypted(s disktool.Source) bool {
@@ -149,12 +164,13 @@ func (h *host) dataBytes(ctx context.Context, s disktool.Source) (int64, error) 
 var scratchSpace sync.Mutex
 
 // makeScratch creates the files. QEMU could, but takes seconds for an encrypted one, with the guest frozen.
-func (o *opening) makeScratch(ctx context.Context, files []*scratch) error {
+// Without mustFit, files that could outgrow the free space get no reserve.
+func (o *opening) makeScratch(ctx context.Context, files []*scratch, mustFit bool) error {
 	var needed int64
 	for _, s := range files {
 		needed += s.space
 	}
-	if err := o.checkSpace(needed); err != nil {
+	if err := o.checkSpace(needed); err != nil && mustFit {
 		return err
 	}
 	for _, s := range files {
@@ -165,6 +181,9 @@ func (o *opening) makeScratch(ctx context.Context, files []*scratch) error {
 	scratchSpace.Lock()
 	defer scratchSpace.Unlock()
 	err := o.checkSpace(needed)
+	if err != nil && !mustFit {
+		return o.checkSpace(0)
+	}
 	for _, s := range files {
 		if err == nil {
 			err = reserve(s.file.Path, s.space)
@@ -207,24 +226,6 @@ func (o *opening) watchSpace(ctx context.Context) (_ context.Context, stop func(
 	}
 }
 
-// runBackup runs the job to its end, unless the free space falls below the limit.
-func (o *opening) runBackup(ctx context.Context, p power, job *backupJob, begun func() error) (err error) {
-	ctx, stop := o.watchSpace(ctx)
-	defer stop()
-	o.result.Frozen, err = o.host.beginBackup(ctx, o.guest, p, job)
-	if err == nil {
-		err = begun()
-	}
-	if err == nil {
-		o.unlock()
-		err = o.host.awaitBackup(ctx, o.guest, job)
-	}
-	if err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
-	return nil
-}
-
 // scratchFiles returns the paths of the scratch files in a folder.
 func (f folder) scratchFiles() (paths []string) {
 	entries, _ := os.ReadDir(f.path()) // a missing folder has none
@@ -236,11 +237,16 @@ func (f folder) scratchFiles() (paths []string) {
 	return paths
 }
 
+// removeScratchFiles removes the sockets first, because only scratch files make a new driver look for them.
+func (f folder) removeScratchFiles() error {
+	return removeFiles(append([]string{f.privateSocket(), f.file(pullSocket)}, f.scratchFiles()...)...)
+}
+
 // releaseScratch ends the job and removes the files of a call, or leaves that to sweepScratch.
 func (h *host) releaseScratch(g *guest) {
 	err := h.ensureNoBackup(h.ctx, g)
 	if err == nil {
-		err = removeFiles(g.folder.scratchFiles()...)
+		err = g.folder.removeScratchFiles()
 	}
 	if err != nil {
 		h.log.Warn("scratch files not removed, retrying", "instance_id", g.id, "error", err)
@@ -270,8 +276,7 @@ func (h *host) ensureNoBackup(ctx context.Context, g *guest) error {
 // the instance's lock.
 func (h *host) removeScratch(ctx context.Context, id string) error {
 	f := newFolder(h.cfg.InstancesDir, id)
-	paths := f.scratchFiles()
-	if len(paths) == 0 || h.otherHost(f) != "" {
+	if len(f.scratchFiles()) == 0 || h.otherHost(f) != "" {
 		return nil
 	}
 	g, err := h.find(ctx, id)
@@ -286,7 +291,7 @@ func (h *host) removeScratch(ctx context.Context, id string) error {
 			h.log.Warn("file systems not thawed", "instance_id", id, "error", err)
 		}
 	}
-	return removeFiles(paths...)
+	return f.removeScratchFiles()
 }
 
 // sweepScratch calls removeScratch for all instances whenever scratchLeft is set, until that succeeds.

@@ -94,6 +94,23 @@ type backupJob struct {
 	mustFreeze bool
 	flags      golibvirt.DomainBackupBeginFlags
 	disks      []libvirtxml.DomainBackupPushDisk
+	// socket, if set, makes QEMU export the disks there by their targets. The files then get only the data that
+	// the guest overwrites, and the job runs until it is ended.
+	socket string
+}
+
+func (j *backupJob) marshal() (string, error) {
+	if j.socket == "" {
+		disks := &libvirtxml.DomainBackupPushDisks{Disks: j.disks}
+		return (&libvirtxml.DomainBackup{Push: &libvirtxml.DomainBackupPush{Disks: disks}}).Marshal()
+	}
+	pull := &libvirtxml.DomainBackupPull{Disks: &libvirtxml.DomainBackupPullDisks{},
+		Server: &libvirtxml.DomainBackupPullServer{UNIX: &libvirtxml.DomainBackupPullServerUNIX{Socket: j.socket}}}
+	for _, d := range j.disks {
+		pull.Disks.Disks = append(pull.Disks.Disks, libvirtxml.DomainBackupPullDisk{Name: d.Name, Backup: d.Backup,
+			ExportName: d.Name, Driver: d.Driver, Scratch: d.Target})
+	}
+	return (&libvirtxml.DomainBackup{Pull: pull}).Marshal()
 }
 
 // add has the disk with a target, such as vda, copied to a qcow2 file.
@@ -107,8 +124,7 @@ func (j *backupJob) add(target string, to *domain.Disk) {
 // beginBackup starts a job, and reports whether the guest's file systems were frozen for it. The copy of
 // an earlier call that nobody waits for any more is ended first.
 func (h *host) beginBackup(ctx context.Context, g *guest, p power, job *backupJob) (frozen bool, err error) {
-	text, err := (&libvirtxml.DomainBackup{Push: &libvirtxml.DomainBackupPush{
-		Disks: &libvirtxml.DomainBackupPushDisks{Disks: job.disks}}}).Marshal()
+	text, err := job.marshal()
 	if err != nil {
 		return false, fmt.Errorf("describe the copy: %w", err)
 	}

@@ -108,9 +108,15 @@ var table = []suite{
 	},
 	{
 		name: "backups", estimate: 5 * time.Minute,
-		own:   "server/backup client/backup drivers/libvirt/open_disks.go drivers/libvirt/scratch.go",
-		setup: []string{build},
-		steps: []step{{name: "e2e", command: e2e, tests: "^TestBackupOfARealGuest"}},
+		own: "server/backup client/backup drivers/libvirt/open_disks.go drivers/libvirt/scratch.go " +
+			"drivers/libvirt/pull.go scripts/debian-13",
+		setup: []string{build, "scripts/deps/install backups",
+			"KILONOVA_GUEST_TICKS=1 scripts/guest-image/build build/ticking-guest"},
+		steps: []step{
+			{name: "e2e", command: e2e, tests: "^Test(BackupOfARealGuest|FireDrill)"},
+			{name: "debian-13", command: "go test -vet=off -count=1 -exec $PWD/scripts/debian-13/run ./drivers/libvirt " +
+				"-run 'OfOneMoment|SurvivesTheReader|JobEndsEarly|OpenEncrypted|OpenDisksInFiles' -built-guest"},
+		},
 	},
 	{
 		name: "regions", estimate: 3 * time.Minute,

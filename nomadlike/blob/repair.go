@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -41,8 +42,11 @@ func (s *Store) baseImages(r state.Reader) map[string]bool {
 // before it may be removed. The cutoff is minAge before now. While an upload or import is running
 // anywhere in the cluster, it is minAge before that image was created, because its blob may already
 // be stored and not yet be recorded in the image. minAge must exceed the clock difference between
-// the servers.
+// the servers. During a backup of the cloud, no blob may be removed.
 func UnneededSince(r state.Reader, now time.Time, minAge time.Duration) time.Time {
+	if backups.HoldsData(r) {
+		return time.Time{}
+	}
 	for i := range images.Images(r) {
 		arriving := i.Status == images.ImageSaving || i.Status == images.ImageUploading && !i.Staged() || i.TaskID != ""
 		if arriving && i.CreatedAt.Time().Before(now) {

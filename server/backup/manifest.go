@@ -45,11 +45,28 @@ func disksOf(rd state.Reader, ins *instances.Instance) (disks []target.Disk) {
 	return disks
 }
 
+// disksIn returns the disks that a host reads for a new backup in a folder.
+func disksIn(rd state.Reader, k backups.Key) []target.Disk {
+	switch k.Kind {
+	case backups.KindInstance:
+		return disksOf(rd, instances.GetInstance(rd, structs.InstanceID(k.SourceID)))
+	case backups.KindVolume:
+		return []target.Disk{detachedDisk(rd, volumes.GetVolume(rd, structs.VolumeID(k.SourceID)))}
+	}
+	return nil
+}
+
 func volumeDisk(rd state.Reader, a *volumes.Attachment) target.Disk {
-	v := a.Volume(rd)
-	d := target.Disk{Name: string(a.VolumeID), Size: v.SizeGiB << 30, Device: a.Device, Bus: a.Disk.Bus,
-		BootIndex: a.Disk.BootIndex, CDROM: a.Disk.CDROM, Volume: &target.Volume{Name: *cmp.Or(v.Name, new("")),
-			Metadata: v.Metadata, DeleteOnTermination: a.Disk.DeleteOnTermination}}
+	d := detachedDisk(rd, a.Volume(rd))
+	d.Name, d.Device, d.Bus = string(a.VolumeID), a.Device, a.Disk.Bus
+	d.BootIndex, d.CDROM = a.Disk.BootIndex, a.Disk.CDROM
+	d.Volume.DeleteOnTermination = a.Disk.DeleteOnTermination
+	return d
+}
+
+func detachedDisk(rd state.Reader, v *volumes.Volume) target.Disk {
+	d := target.Disk{Name: string(v.ID), Size: v.SizeGiB << 30, BootIndex: -1, Volume: &target.Volume{
+		Name: *cmp.Or(v.Name, new("")), Metadata: v.Metadata, Bootable: v.Bootable, ImageMetadata: v.ImageMetadata}}
 	if t := volumes.GetType(rd, v.TypeID); t != nil {
 		d.Volume.Type, d.Encrypted = t.Name, t.Encryption != nil
 	}
@@ -100,19 +117,28 @@ func instanceOf(rd state.Reader, ins *instances.Instance) target.Instance {
 	return out
 }
 
-// manifestOf describes what a host has read. The instance has the same devices as at that moment, because their
+func newManifest(b *backups.Backup) *target.Manifest {
+	return &target.Manifest{ID: string(b.ID), CreatedAt: b.CreatedAt.Time().UTC(), PolicyID: b.PolicyID,
+		PolicyName: b.PolicyName}
+}
+
+// manifestOf describes what a host has read. The source has the same devices as at that moment, because their
 // change cancels the backup.
 func manifestOf(rd state.Reader, b *backups.Backup, result *backups.Result) (*target.Manifest, error) {
-	ins := instances.GetInstance(rd, b.InstanceID)
-	m := &target.Manifest{ID: string(b.ID), CreatedAt: b.CreatedAt.Time().UTC(), PolicyID: b.PolicyID,
-		PolicyName: b.PolicyName, Consistency: consistencyOf(result), Instance: instanceOf(rd, ins),
-		Ports: portsOf(rd, ins.ID), Disks: disksOf(rd, ins), UEFIVariables: result.UEFIVariables,
-		TPMState: result.TPMState}
-	if len(m.TPMState) > 0 {
-		m.TPMKey = volumes.InstanceKey(rd, ins.ID)
+	m := newManifest(b)
+	m.Consistency, m.Disks = consistencyOf(result), disksIn(rd, b.Key)
+	if b.Kind == backups.KindVolume {
+		m.Volume = &target.DetachedVolume{ID: b.SourceID, ProjectID: string(b.ProjectID)}
+	} else {
+		ins := instances.GetInstance(rd, structs.InstanceID(b.SourceID))
+		m.Instance, m.Ports = instanceOf(rd, ins), portsOf(rd, ins.ID)
+		m.UEFIVariables, m.TPMState = result.UEFIVariables, result.TPMState
+		if len(m.TPMState) > 0 {
+			m.TPMKey = volumes.InstanceKey(rd, ins.ID)
+		}
 	}
 	if !slices.EqualFunc(m.Disks, result.Disks, func(a target.Disk, b backups.Disk) bool { return a.Name == b.Name }) {
-		return nil, conflict("the host has read other disks than instance %s has", ins.ID)
+		return nil, conflict("the host has read other disks than %s has", b.Source())
 	}
 	for i, d := range result.Disks {
 		m.Disks[i].Size = d.Size
@@ -136,8 +162,23 @@ func consistencyOf(result *backups.Result) string {
 // recordOf returns the record of a manifest.
 func recordOf(m *target.Manifest) backups.Backup {
 	size, data := m.Size()
-	return backups.Backup{ID: structs.InstanceBackupID(m.ID), ProjectID: structs.ProjectID(m.Instance.ProjectID),
-		InstanceName: m.Instance.Name, PolicyID: m.PolicyID, PolicyName: m.PolicyName,
+	b := backups.Backup{ID: structs.InstanceBackupID(m.ID), PolicyID: m.PolicyID, PolicyName: m.PolicyName,
 		CreatedAt: structs.TimeOf(m.CreatedAt),
 		Content:   &backups.Content{Consistency: m.Consistency, Disks: len(m.Disks), Size: size, Data: data}}
+	switch {
+	case m.Cloud != nil:
+		b.SourceName = m.Cloud.Region
+		b.Content.Disks, b.Content.LostFiles = 0, len(m.Cloud.Lost)
+	case m.Volume != nil:
+		b.ProjectID = structs.ProjectID(m.Volume.ProjectID)
+		b.SourceName = cmp.Or(m.Disks[0].Volume, &target.Volume{}).Name
+	default:
+		b.ProjectID, b.SourceName = structs.ProjectID(m.Instance.ProjectID), m.Instance.Name
+	}
+	for _, d := range m.Disks {
+		if d.Volume != nil {
+			b.Content.Volumes = append(b.Content.Volumes, structs.VolumeID(d.Name))
+		}
+	}
+	return b
 }

@@ -9,9 +9,9 @@ import (
 
 var (
 	metricAge = gauges.New("kilonova_backup_age_seconds",
-		"Time since the last backup of the policy's instance that has waited longest.", "project_id", "policy")
+		"Time since the last backup of the policy's source that has waited longest.", "project_id", "policy")
 	metricOverdue = gauges.New("kilonova_backup_overdue_instances",
-		"Instances of a policy whose backup has failed or is late.", "project_id", "policy")
+		"Instances and other sources of a policy whose backup has failed or is late.", "project_id", "policy")
 	metricFaulty = gauges.New("kilonova_backups_faulty", "Backups that have failed, or cannot be restored.", "status")
 	metricStored = gauges.New("kilonova_backup_stored_bytes", "Size of the backups in a target.", "target")
 )

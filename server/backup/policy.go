@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/internal/schedule"
@@ -38,7 +37,7 @@ func FindPolicy(rd state.Reader, caller policy.Caller, asked string) (*backups.P
 
 // SetPolicy creates or replaces the policy of the caller's project with a name. The backups that it does not keep
 // expire at the next scan.
-func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups.Policy) (err error) {
+func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups.Policy) error {
 	if err := caller.Authorize(RuleSetPolicy, caller.Own()); err != nil {
 		return err
 	}
@@ -49,17 +48,17 @@ func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups
 	if err := checkPolicy(&p); err != nil {
 		return err
 	}
-	p.Target, err = s.Targets.writable(ctx, p.Target)
+	to, err := s.Targets.writable(ctx, p.Target)
 	if err != nil {
 		return err
 	}
-	p.ID, p.CreatedAt = policyID(caller.ProjectID, p.Name), s.now()
+	p.ID, p.Target, p.CreatedAt = policyID(caller.ProjectID, p.Name), to.Name, s.now()
 	p.ProjectID, p.UserID = caller.ProjectID, caller.UserID
 	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: p, Admin: caller.IsAdmin()})
 	return err
 }
 
-// maxKept leaves room below backups.MaxPerInstance for the next run, and for backups that users ask for.
+// maxKept leaves room below backups.MaxPerSource for the next run, and for backups that users ask for.
 const maxKept = 180
 
 func checkPolicy(p *backups.Policy) error {
@@ -85,18 +84,42 @@ func checkPolicy(p *backups.Policy) error {
 	return nil
 }
 
-// DeletePolicy deletes a policy. Its backups stay, and do not expire.
-func (s *Service) DeletePolicy(ctx context.Context, caller policy.Caller, asked string) error {
+// policyToChange is FindPolicy for a caller who must be entitled to set policies.
+func (s *Service) policyToChange(ctx context.Context, caller policy.Caller,
+	asked string) (state.Reader, *backups.Policy, error) {
 	if err := caller.Authorize(RuleSetPolicy, caller.Own()); err != nil {
-		return err
+		return nil, nil, err
 	}
 	rd, err := s.core.Read(ctx)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	p, err := FindPolicy(rd, caller, asked)
+	return rd, p, err
+}
+
+// RunPolicy makes all backups of a policy due, as a time of its schedule does.
+func (s *Service) RunPolicy(ctx context.Context, caller policy.Caller, asked string) error {
+	_, p, err := s.policyToChange(ctx, caller, asked)
 	if err != nil {
 		return err
+	}
+	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{
+		Policy: backups.Policy{ID: p.ID, AskedAt: s.now()}, Run: true, Admin: caller.IsAdmin()})
+	return err
+}
+
+// DeletePolicy deletes a policy that no job names. Its backups stay, and do not expire.
+func (s *Service) DeletePolicy(ctx context.Context, caller policy.Caller, asked string) error {
+	rd, p, err := s.policyToChange(ctx, caller, asked)
+	if err != nil {
+		return err
+	}
+	for j := range jobs.OfProject(rd, p.ProjectID) {
+		names := func(g jobs.Group) bool { return g.Backup == p.Name }
+		if j.Goal == jobs.Running && slices.ContainsFunc(jobs.CurrentVersion(rd, j).Groups, names) {
+			return conflict("job %s names the backup policy %s: change or stop the job first", j.Job, p.Name)
+		}
 	}
 	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: backups.Policy{ID: p.ID},
 		Delete: true, Admin: caller.IsAdmin()})
@@ -111,78 +134,3 @@ func NextRun(p *backups.Policy, now time.Time) time.Time {
 	}
 	return s.Next(now).UTC()
 }
-
-// Standing says how well a policy covers one instance.
-type Standing struct {
-	Instance *instances.Instance
-	// Last is the policy's newest available backup of the instance, and Run its newest record with any status
-	// but deleting. Each may be nil.
-	Last, Run *backups.Backup
-	// Due is set from a time of the schedule until there is a backup that began after it.
-	Due bool
-	// Overdue is Due after a failure, after a further time of the schedule, or after a day.
-	Overdue bool
-}
-
-// Standings iterates over the instances that a policy selects.
-func Standings(rd state.Reader, p *backups.Policy, now time.Time) iter.Seq[Standing] {
-	var latest, previous time.Time
-	if s, err := schedule.Parse(p.Cron, p.TimeZone); err == nil {
-		latest = s.Latest(p.CreatedAt.Time(), now)
-		if !latest.IsZero() {
-			previous = s.Latest(p.CreatedAt.Time(), latest.Add(-time.Second))
-		}
-	}
-	all := instances.Instances(rd, p.ProjectID)
-	if p.AllProjects {
-		all = instances.AllInstances(rd)
-	}
-	return func(yield func(Standing) bool) {
-		for ins := range all {
-			if !selects(p, ins) {
-				continue
-			}
-			st := standingOf(rd, p, ins)
-			st.Due = st.lacks(latest)
-			failed := st.Run != nil && st.Run.Status != backups.Available && st.Run.Status != backups.Creating &&
-				st.Run.Status != backups.Cancelled
-			st.Overdue = st.Due && (failed || st.lacks(previous) || now.Sub(latest) > day)
-			if !yield(st) {
-				return
-			}
-		}
-	}
-}
-
-// selects leaves out the instances whose disks do not change, and cannot be read: shelved ones, and those that were
-// never built.
-func selects(p *backups.Policy, ins *instances.Instance) bool {
-	shelved := ins.VM == instances.VMShelved || ins.VM == instances.VMShelvedOffloaded
-	return ins.Counts() && !shelved && !ins.LaunchedAt.IsZero() && (p.Tag == "" || slices.Contains(ins.Tags, p.Tag))
-}
-
-func standingOf(rd state.Reader, p *backups.Policy, ins *instances.Instance) Standing {
-	st := Standing{Instance: ins}
-	for b := range backups.OfInstance(rd, ins.ID) {
-		if b.PolicyID != p.ID || b.Status == backups.Deleting {
-			continue
-		}
-		st.Run = cmp.Or(st.Run, b)
-		if b.Status == backups.Available {
-			st.Last = b
-			break
-		}
-	}
-	return st
-}
-
-// Since returns the time from which the instance's changes are in no backup of the policy.
-func (st Standing) Since() time.Time {
-	if st.Last != nil {
-		return st.Last.CreatedAt.Time()
-	}
-	return st.Instance.CreatedAt.Time()
-}
-
-// lacks reports whether the instance has no backup for a time of the schedule, which may be zero.
-func (st Standing) lacks(at time.Time) bool { return st.Since().Before(at) }

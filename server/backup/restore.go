@@ -15,17 +15,24 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
-// Restore begins to restore a backup to a new instance, or to the disks of its own.
-func (s *Service) Restore(ctx context.Context, caller policy.Caller, computing *compute.Service,
+// Services create what a backup is restored to.
+type Services struct {
+	Compute *compute.Service
+	Volume  *volume.Service // nil with an external Block Storage service
+}
+
+// Restore begins to restore a backup to a new instance, to the disks of its own, or to a new volume.
+func (s *Service) Restore(ctx context.Context, caller policy.Caller, with Services,
 	id structs.InstanceBackupID, req *api.BackupRestoreRequest) (*api.BackupRestore, error) {
 	rd, b, err := s.find(ctx, caller, RuleRestore, id)
 	if err != nil {
 		return nil, err
 	}
-	req.Name = strings.TrimSpace(req.Name)
-	if err := checkRestore(req); err != nil {
+	req.Name, req.Volume = strings.TrimSpace(req.Name), strings.TrimSpace(req.Volume)
+	if err := checkRestore(b, req); err != nil {
 		return nil, err
 	}
 	if err := backups.CheckRestorable(rd, id); err != nil {
@@ -42,13 +49,25 @@ func (s *Service) Restore(ctx context.Context, caller policy.Caller, computing *
 	if req.InPlace {
 		return s.rollBack(ctx, caller, rd, m, req)
 	}
-	c := &copier{computing: computing, caller: caller, rd: rd, manifest: m, req: req}
+	if req.Volume != "" {
+		return s.restoreDisk(ctx, caller, rd, with.Volume, m, req)
+	}
+	c := &copier{computing: with.Compute, caller: caller, rd: rd, manifest: m, req: req}
 	return c.create(ctx)
 }
 
-func checkRestore(req *api.BackupRestoreRequest) error {
+func checkRestore(b *backups.Backup, req *api.BackupRestoreRequest) error {
+	forInstance := req.Name+req.FlavorID+req.InstanceID != "" || len(req.Networks) > 0 || req.Stopped || req.InPlace
 	forNew := req.Name+req.FlavorID+req.VolumeType+req.Zone+req.ProjectID != "" || len(req.Networks) > 0 || req.Stopped
 	switch {
+	case b.Kind == backups.KindCloud:
+		return invalid("backup %s is of the cloud: restore it with `kilonova operator backup restore`", b.ID)
+	case req.Volume != "" && forInstance:
+		return invalid("a restore to a volume takes only a disk, a volume type, a zone and a project")
+	case req.Volume != "":
+		return nil
+	case b.Kind == backups.KindVolume || req.Disk != nil:
+		return invalid("one disk is restored to a new volume (want its name, as with -volume NAME)")
 	case req.InPlace && forNew:
 		return invalid("a restore in place takes no name, flavor, network, volume type, zone or project, and " +
 			"always leaves the instance stopped")
@@ -96,16 +115,24 @@ func (s *Service) rollBack(ctx context.Context, caller policy.Caller, rd state.R
 // may have changed them since a backup.
 var hardwareProperties = []string{"hw_firmware_type", "os_secure_boot", "hw_disk_bus", "hw_tpm_version"}
 
+const advice = "restore it to a new instance"
+
+func sameHardware(ins *instances.Instance, m *target.Manifest) error {
+	for _, name := range hardwareProperties {
+		if ins.ImageProps[name] != m.Instance.ImageProperties[name] {
+			return conflict("the instance has another %s than at the backup: %s", name, advice)
+		}
+	}
+	return nil
+}
+
 // sameDisks returns the restore of an instance that has the disks of a backup.
 func sameDisks(rd state.Reader, ins *instances.Instance, m *target.Manifest) (*instances.Restore, error) {
-	const advice = "restore it to a new instance"
 	if string(ins.ID) != m.Instance.ID {
 		return nil, conflict("backup %s is of another instance than %s: %s", m.ID, ins.ID, advice)
 	}
-	for _, name := range hardwareProperties {
-		if ins.ImageProps[name] != m.Instance.ImageProperties[name] {
-			return nil, conflict("the instance has another %s than at the backup: %s", name, advice)
-		}
+	if err := sameHardware(ins, m); err != nil {
+		return nil, err
 	}
 	has, saved := namesOf(disksOf(rd, ins)), namesOf(m.Disks)
 	for _, d := range m.Disks {

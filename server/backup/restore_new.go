@@ -69,22 +69,31 @@ func (c *copier) create(ctx context.Context) (*api.BackupRestore, error) {
 		Notes: append([]string{}, c.notes...)}, err
 }
 
+// inProject returns the caller as which an administrator acts in a project; "" is the caller's own.
+func inProject(rd state.Reader, caller policy.Caller, id string) (policy.Caller, error) {
+	if id == "" || id == string(caller.ProjectID) {
+		return caller, nil
+	}
+	if !caller.IsAdmin() {
+		return caller, structs.Errorf(structs.KindForbidden, "only an administrator may restore into another project")
+	}
+	p := identities.GetProject(rd, structs.ProjectID(id))
+	if p == nil {
+		return caller, invalid("cannot restore into project %.80q (want one of this cluster's Identity service, or a "+
+			"token for it)", id)
+	}
+	caller.ProjectID, caller.ProjectDomain = p.ID, p.DomainID
+	return caller, nil
+}
+
 // chooseProject makes an administrator act in the project that the request names.
 func (c *copier) chooseProject() error {
-	id := structs.ProjectID(c.req.ProjectID)
-	if id == "" || id == c.caller.ProjectID {
-		return nil
+	caller, err := inProject(c.rd, c.caller, c.req.ProjectID)
+	if err == nil && caller.ProjectID != c.caller.ProjectID && c.computing.External() {
+		return invalid("cannot restore into another project while a service is external (want a token for it)")
 	}
-	if !c.caller.IsAdmin() {
-		return structs.Errorf(structs.KindForbidden, "only an administrator may restore into another project")
-	}
-	p := identities.GetProject(c.rd, id)
-	if p == nil || c.computing.External() {
-		return invalid("cannot restore into project %.80q (want one of this cluster's Identity service, or a token "+
-			"for it if any service is external)", id)
-	}
-	c.caller.ProjectID, c.caller.ProjectDomain = p.ID, p.DomainID
-	return nil
+	c.caller = caller
+	return err
 }
 
 func (c *copier) chooseFlavor() error {
@@ -110,14 +119,14 @@ func (c *copier) chooseFlavor() error {
 }
 
 func (c *copier) addVolumes() error {
-	if c.req.VolumeType != "" && !c.computing.External() && !c.hasType(c.req.VolumeType) {
+	if c.req.VolumeType != "" && !c.computing.External() && !hasType(c.rd, c.req.VolumeType) {
 		return invalid("the cloud has no volume type %.80q", c.req.VolumeType)
 	}
 	nextBoot := int64(0)
 	for i, d := range c.manifest.Disks {
 		// Like a local disk, the volume that replaces it goes with the instance.
 		v := cmp.Or(d.Volume, &target.Volume{Name: c.req.Name + "-" + d.Name, DeleteOnTermination: true})
-		device := compute.BlockDevice{SourceType: "blank", DestinationType: "volume", Size: (d.Size + 1<<30 - 1) >> 30,
+		device := compute.BlockDevice{SourceType: "blank", DestinationType: "volume", Size: gibOf(&d),
 			BootIndex: -1, Bus: d.Bus, VolumeName: v.Name, VolumeType: c.req.VolumeType,
 			DeleteOnTermination: v.DeleteOnTermination}
 		if d.Volume != nil {
@@ -139,8 +148,8 @@ func (c *copier) addVolumes() error {
 	return nil
 }
 
-func (c *copier) hasType(nameOrID string) bool {
-	for t := range volumes.Types(c.rd) {
+func hasType(rd state.Reader, nameOrID string) bool {
+	for t := range volumes.Types(rd) {
 		if t.Name == nameOrID || string(t.ID) == nameOrID {
 			return true
 		}
@@ -149,7 +158,7 @@ func (c *copier) hasType(nameOrID string) bool {
 }
 
 func (c *copier) volumeType(disk int, name string) string {
-	if c.hasType(name) {
+	if hasType(c.rd, name) {
 		return name
 	}
 	c.note("Disk %d has the default volume type, because the type %q does not exist.", disk, name)

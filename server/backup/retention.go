@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/internal/schedule"
 )
@@ -30,7 +29,6 @@ func expired(rd state.Reader, k backups.Key, now time.Time) (all []*backups.Back
 			byPolicy[b.PolicyID] = append(byPolicy[b.PolicyID], b)
 		}
 	}
-	ins := instances.GetInstance(rd, k.InstanceID)
 	for _, id := range slices.Sorted(maps.Keys(byPolicy)) {
 		p := backups.GetPolicy(rd, id)
 		if p == nil {
@@ -40,8 +38,8 @@ func expired(rd state.Reader, k backups.Key, now time.Time) (all []*backups.Back
 		if err != nil {
 			continue
 		}
-		var oldest time.Time // no newer backups displace those of a deleted instance, so they expire by age
-		if ins == nil || ins.Deleted() {
+		var oldest time.Time // no newer backups displace those of a source that is gone, so they expire by age
+		if isGone(rd, k) {
 			oldest = now.Add(-reach(p.Keep))
 		}
 		all = append(all, surplus(byPolicy[id], p.Keep, zone, oldest)...)

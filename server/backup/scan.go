@@ -36,29 +36,43 @@ func (s *Service) Scan(ctx context.Context) (failures error) {
 	return failures
 }
 
+// ownScan serves methodScan.
+func (s *Service) ownScan(ctx context.Context, req *peerRequest) (*peerReply, error) {
+	t, err := s.Targets.own(req.Target)
+	if err != nil {
+		return nil, err
+	}
+	return &peerReply{}, s.scanTarget(ctx, t)
+}
+
 // scanTarget goes on after the failure of a folder, and returns the first one.
 func (s *Service) scanTarget(ctx context.Context, t *target.Target) (failure error) {
 	rd, err := s.core.Read(ctx)
 	if err != nil {
 		return err
 	}
-	ids, err := t.Instances(ctx)
-	if err != nil {
-		return err
+	keys := map[backups.Key]bool{}
+	for kind, name := range folderKinds {
+		ids, err := t.Sources(ctx, name)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			keys[backups.Key{Target: t.Name(), Kind: kind, SourceID: id}] = true
+		}
 	}
 	for f := range backups.Folders(rd) {
 		if f.Target == t.Name() {
-			ids = append(ids, string(f.InstanceID))
+			keys[f.Key] = true
 		}
 	}
-	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
-		err := s.scanFolder(ctx, t, structs.InstanceID(id))
+	for k := range keys {
+		err := s.scanFolder(ctx, t, k)
 		if structs.Transient(err) || ctx.Err() != nil {
 			return err
 		}
 		if err != nil && failure == nil {
-			failure = fmt.Errorf("instance %s: %w", id, err)
+			failure = fmt.Errorf("%s: %w", k.Source(), err)
 		}
 	}
 	return failure
@@ -66,18 +80,17 @@ func (s *Service) scanTarget(ctx context.Context, t *target.Target) (failure err
 
 // scanFolder expires backups only after it has compared the records with the manifests. A restored state may have
 // records of backups that are gone, which must not count as kept.
-func (s *Service) scanFolder(ctx context.Context, t *target.Target, id structs.InstanceID) error {
+func (s *Service) scanFolder(ctx context.Context, t *target.Target, k backups.Key) error {
 	rd, err := s.core.Read(ctx) // before the listing, which then has each backup that is available here
 	if err != nil {
 		return err
 	}
-	folder := t.Folder(string(id))
+	folder := folderIn(t, k)
 	listed, err := folder.Backups(ctx)
 	if err != nil {
 		return err
 	}
-	req := &backups.ScanRequest{Key: backups.Key{Target: t.Name(), InstanceID: id}, ServerID: s.ServerID,
-		ReadOnly: t.ReadOnly(), Now: s.now()}
+	req := &backups.ScanRequest{Key: k, ServerID: s.Targets.ServerID, ReadOnly: t.ReadOnly(), Now: s.now()}
 	var unreadable error
 	for _, name := range listed {
 		b := backups.Get(rd, structs.InstanceBackupID(name))
@@ -128,7 +141,7 @@ func (s *Service) expire(ctx context.Context, k backups.Key) error {
 	for _, b := range expired(rd, k, s.Now()) {
 		_, err := commands.BackupDelete.Propose(ctx, s.core, &commands.BackupDeleteRequest{ID: b.ID})
 		if err == nil {
-			s.Logger.Info("backup expired", "backup_id", b.ID, "instance_id", b.InstanceID, "status", b.Status)
+			s.Logger.Info("backup expired", "backup_id", b.ID, "source", b.Source(), "status", b.Status)
 		}
 		// It is being restored, or another server was faster.
 		if err != nil && !structs.IsKind(err, structs.KindConflict) && !structs.IsKind(err, structs.KindNotFound) {

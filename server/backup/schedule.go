@@ -35,6 +35,9 @@ func (s *Service) Keep(ctx context.Context, l duty.Lead) {
 		for range backups.WithStatus(round.Watch(rd), backups.Creating) { // the end of a run frees its host
 			break
 		}
+		for range backups.Policies(round.Watch(rd)) { // a user may ask for a run
+			break
+		}
 		duty.Report(ctx, "overdue", overdue(rd, s.Now()))
 		duty.Report(ctx, "upkeep", s.Upkeep(ctx, l))
 		return s.BeginRuns(ctx, l)
@@ -58,16 +61,16 @@ func (r run) triedAt() structs.Time {
 func (r run) ready(now time.Time) bool {
 	pause := time.Duration(0)
 	switch {
-	case r.Run == nil:
+	case r.Run == nil || r.Run.CreatedAt < r.policy.AskedAt:
 	case r.Run.Status == backups.Cancelled:
 		pause = retryCancelled
 	case r.Run.Status == backups.Failed:
 		pause = retryFailed
 	}
-	return r.Due && r.Instance.OperationID == "" && now.Sub(r.triedAt().Time()) >= pause
+	return r.Due && !r.busy && now.Sub(r.triedAt().Time()) >= pause
 }
 
-// BeginRuns begins the backups that are due, one on each host. The instance that has waited longest goes first.
+// BeginRuns begins the backups that are due, one on each host. The source that has waited longest goes first.
 func (s *Service) BeginRuns(ctx context.Context, l duty.Lead) (failures error) {
 	rd, now := l.Stale(), s.Now()
 	var due []run
@@ -81,51 +84,50 @@ func (s *Service) BeginRuns(ctx context.Context, l duty.Lead) (failures error) {
 	slices.SortStableFunc(due, func(a, b run) int { return cmp.Compare(a.triedAt(), b.triedAt()) })
 	busy := map[structs.HostID]bool{}
 	for b := range backups.WithStatus(rd, backups.Creating) {
-		if ins := instances.GetInstance(rd, b.InstanceID); ins != nil {
-			busy[ins.HostID] = true
+		if of, ok := sourceOf(rd, b.Key); ok {
+			busy[of.hostID] = true
 		}
 	}
 	for _, r := range due {
-		if busy[r.Instance.HostID] {
+		if busy[r.hostID] {
 			continue
 		}
 		begun, err := s.beginRun(ctx, l, rd, r)
 		if structs.Transient(err) {
 			return err
 		}
-		busy[r.Instance.HostID], failures = begun, errors.Join(failures, err)
+		busy[r.hostID], failures = begun, errors.Join(failures, err)
 	}
 	return failures
 }
 
-// beginRun records a refusal as a failed backup, so that users see why an instance has none.
+// beginRun records a refusal as a failed backup, so that users see why a source has none.
 func (s *Service) beginRun(ctx context.Context, l duty.Lead, rd state.Reader, r run) (begun bool, _ error) {
-	owner := policy.Caller{ProjectID: r.Instance.ProjectID, RequestID: "req-" + nomadlike.NewUUID()}
-	op := newOperation(owner, r.Instance.ID, instances.OpSaveBackup)
+	owner := policy.Caller{ProjectID: r.ProjectID, RequestID: "req-" + nomadlike.NewUUID()}
+	op := newOperation(owner, structs.InstanceID(r.ID), instances.OpSaveBackup)
 	op.Args.Reason = fmt.Sprintf("The backup policy %s is due.", r.policy.Name)
-	req := s.newRun(r.Instance, r.policy.Target, op)
+	req := s.newRun(r.Source, r.policy.Target, op)
 	req.Backup.PolicyID, req.Backup.PolicyName = r.policy.ID, r.policy.Name
-	err := begin(ctx, l, rd, r.Instance, req)
+	err := s.begin(ctx, l, rd, req)
 	if err == nil || structs.Transient(err) {
 		return err == nil, err
 	}
-	ins := instances.GetInstance(l.Stale(), r.Instance.ID)
-	if ins == nil || ins.ModifyIndex != r.Instance.ModifyIndex { // the next round decides anew
+	if present, _ := sourceOf(l.Stale(), req.Backup.Key); present != r.Source { // the next round decides anew
 		return false, nil
 	}
-	s.Logger.Warn("backup refused", "instance_id", ins.ID, "policy", r.policy.Name, "error", err)
+	s.Logger.Warn("backup refused", "source", req.Backup.Source(), "policy", r.policy.Name, "error", err)
 	req.Backup.Error, req.Backup.Cause = err.Error(), err.Error()
 	_, err = backups.Refuse.Propose(ctx, l, &req.Backup)
 	return false, err
 }
 
-// overdue returns an error for the first policy with overdue instances.
+// overdue returns an error for the first policy with an overdue source.
 func overdue(rd state.Reader, now time.Time) error {
 	for p := range backups.Policies(rd) {
 		for st := range Standings(rd, p, now) {
 			if st.Overdue {
-				return fmt.Errorf("instance %s has no current backup: see `kilonova backup policy status %s`",
-					st.Instance.ID, p.ID)
+				return fmt.Errorf("%s %s has no current backup: see `kilonova backup policy status %s`", st.Kind,
+					st.ID, p.ID)
 			}
 		}
 	}
@@ -144,7 +146,7 @@ func (s *Service) Upkeep(ctx context.Context, l duty.Lead) (failure error) {
 	}
 	for f := range backups.Folders(rd) {
 		if text := cmp.Or(f.PruneError, f.VerifyError); text != "" && failure == nil {
-			failure = fmt.Errorf("backups of instance %s in target %s: %s", f.InstanceID, f.Target, text)
+			failure = fmt.Errorf("backups of %s in target %s: %s", f.Source(), f.Target, text)
 		}
 		// The cloud that writes to a read-only target verifies it.
 		verify := !f.Verify && !f.ReadOnly && verifying < maxVerifying && now.Sub(f.VerifiedAt.Time()) > verifyInterval

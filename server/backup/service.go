@@ -1,7 +1,7 @@
-// Package backup makes, keeps and restores the backups of instances. Hosts read and write the disks in
-// operations, and exchange plain chunks with a server that has the target (transfer.go). The leader begins the
-// runs of policies (schedule.go). Each server compares its targets with the records (scan.go), and executes the
-// tasks that prune and verify them (upkeep.go).
+// Package backup makes, keeps and restores the backups of instances, volumes and the cloud. Hosts read and write
+// the disks in operations and in the jobs of volumes, and exchange plain chunks with a server that has the target
+// (transfer.go). The leader begins the runs of policies (schedule.go). Each server compares its targets with the
+// records (scan.go), and executes the tasks that save the cloud (cloud.go), and that prune and verify (upkeep.go).
 package backup
 
 import (
@@ -33,8 +33,7 @@ var (
 // Options configure the service.
 type Options struct {
 	Targets *Targets
-	// ServerID names this server.
-	ServerID structs.ServerID
+	Cloud   Cloud
 	// Rate limits the bytes that a backup sends in a second; 0 is no limit.
 	Rate int64
 	// Quota is the size in bytes from which a project gets no further backup; nil is no limit.
@@ -78,6 +77,9 @@ func Find(rd state.Reader, caller policy.Caller, rule *policy.Rule,
 	if b == nil || !caller.Can(policy.SeeProject, policy.Target{ProjectID: b.ProjectID}) {
 		return nil, backups.NotFound(id)
 	}
+	if b.Kind == backups.KindCloud && !caller.IsAdmin() { // a token without a project has the same empty id
+		return nil, backups.NotFound(id)
+	}
 	return b, caller.Authorize(rule, policy.Target{ProjectID: b.ProjectID})
 }
 
@@ -117,29 +119,42 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, id structs.I
 	if err != nil {
 		return "", err
 	}
-	targetName, err = s.Targets.writable(ctx, targetName)
+	to, err := s.Targets.writable(ctx, targetName)
 	if err != nil {
 		return "", err
 	}
-	req := s.newRun(ins, targetName, newOperation(caller, id, instances.OpSaveBackup))
-	return req.Backup.ID, begin(ctx, s.core, rd, ins, req)
+	req := s.newRun(instanceSource(ins), to.Name, newOperation(caller, id, instances.OpSaveBackup))
+	return req.Backup.ID, s.begin(ctx, s.core, rd, req)
 }
 
-func (s *Service) newRun(ins *instances.Instance, targetName string, op instances.Operation) *commands.BackupRequest {
-	return &commands.BackupRequest{Operation: op, Quota: s.Quota, Backup: backups.Backup{
-		ID: structs.InstanceBackupID(op.ID), Key: backups.Key{Target: targetName, InstanceID: ins.ID},
-		ProjectID: ins.ProjectID, InstanceName: ins.Name, CreatedAt: s.now()}}
+// newRun returns the request for a backup, which gets the id of op.
+func (s *Service) newRun(of Source, targetName string, op instances.Operation) *commands.BackupRequest {
+	req := &commands.BackupRequest{Backup: backups.Backup{ID: structs.InstanceBackupID(op.ID),
+		Key: backups.Key{Target: targetName, Kind: of.Kind, SourceID: of.ID}, ProjectID: of.ProjectID,
+		SourceName: of.Name, CreatedAt: s.now()}}
+	if of.Kind == backups.KindInstance {
+		req.Operation = op
+	}
+	if of.Kind != backups.KindCloud {
+		req.Quota = s.Quota
+	}
+	return req
 }
 
-func begin(ctx context.Context, p fsm.Proposer, rd state.Reader, ins *instances.Instance,
-	req *commands.BackupRequest) error {
-	disks := disksOf(rd, ins)
+func (s *Service) begin(ctx context.Context, p fsm.Proposer, rd state.Reader, req *commands.BackupRequest) error {
+	k := req.Backup.Key
+	if k.Kind == backups.KindCloud {
+		if to, err := s.Targets.writable(ctx, k.Target); err == nil { // otherwise the task records the failure
+			req.ServerID = to.ServerID
+		}
+	}
+	disks := disksIn(rd, k)
 	var size int64
 	for _, d := range disks {
 		size += d.Size
 	}
 	if len(disks) > backups.MaxDisks || size > backups.MaxBytes {
-		return conflict("instance %s has %d disks with %d GiB (want at most %d with %d GiB for a backup)", ins.ID,
+		return conflict("%s has %d disks with %d GiB (want at most %d with %d GiB for a backup)", k.Source(),
 			len(disks), size>>30, backups.MaxDisks, backups.MaxBytes>>30)
 	}
 	_, err := commands.BackupBegin.Propose(ctx, p, req)
@@ -166,7 +181,7 @@ func (s *Service) Delete(ctx context.Context, caller policy.Caller, id structs.I
 	return err
 }
 
-// Verify begins to read a backup, and the others of its instance in the same target.
+// Verify begins to read a backup, and the others in its folder.
 func (s *Service) Verify(ctx context.Context, caller policy.Caller, id structs.InstanceBackupID) error {
 	rd, b, err := s.find(ctx, caller, RuleVerify, id)
 	if err != nil {

@@ -19,6 +19,8 @@ type Targets struct {
 	Own []*target.Target
 	// Default names the one of Own for requests that name none; "" if there is none.
 	Default string
+	// ServerID names this server.
+	ServerID structs.ServerID
 	// Peers returns the RPC addresses of the other servers, which Pool calls. It may be nil.
 	Peers func() []string
 	Pool  *rpc.Pool
@@ -33,6 +35,14 @@ func (t *Targets) own(name string) (*target.Target, error) {
 	return t.Own[i], nil
 }
 
+// folderKinds has the name that targets have for each kind of backup.
+var folderKinds = map[backups.Kind]target.Kind{backups.KindInstance: target.Instances,
+	backups.KindVolume: target.Volumes, backups.KindCloud: target.Clouds}
+
+func folderIn(t *target.Target, k backups.Key) *target.Folder {
+	return t.FolderOf(folderKinds[k.Kind], k.SourceID)
+}
+
 // peerRequest asks a server about one of its targets.
 type peerRequest struct {
 	backups.Key
@@ -40,13 +50,15 @@ type peerRequest struct {
 }
 
 type peerReply struct {
-	Name     string `codec:"n,omitempty"`
-	Manifest []byte `codec:"m,omitempty"` // JSON, without chunks and firmware
+	Name     string           `codec:"n,omitempty"`
+	ServerID structs.ServerID `codec:"srv,omitempty"`
+	Manifest []byte           `codec:"m,omitempty"` // JSON, without chunks and firmware
 }
 
 const (
 	methodWritable = "Backup.Writable"
 	methodDescribe = "Backup.Describe"
+	methodScan     = "Backup.Scan"
 	peerTimeout    = 20 * time.Second
 )
 
@@ -74,23 +86,23 @@ func (t *Targets) ask(ctx context.Context, method string, req *peerRequest,
 	return nil, failure
 }
 
-// writable returns the name of a target to which backups can be written. name "" selects the default.
-func (t *Targets) writable(ctx context.Context, name string) (string, error) {
+// writable names a target to which backups can be written, and a server that has it. name "" selects the default.
+func (t *Targets) writable(ctx context.Context, name string) (*peerReply, error) {
 	reply, err := t.ask(ctx, methodWritable, &peerRequest{Key: backups.Key{Target: name}}, t.ownWritable)
 	switch {
 	case err == nil:
-		return reply.Name, nil
+		return reply, nil
 	case !structs.IsKind(err, structs.KindNotSupported):
-		return "", err
+		return nil, err
 	case name == "":
-		return "", conflict("the cloud has no target for backups: an operator must add a block " +
+		return nil, conflict("the cloud has no target for backups: an operator must add a block " +
 			"server.backup.target to the servers' configuration")
 	}
 	var names []string
 	for _, own := range t.Own {
 		names = append(names, own.Name())
 	}
-	return "", invalid("no server has the backup target %.80q (this one has: %s)", name, strings.Join(names, ", "))
+	return nil, invalid("no server has the backup target %.80q (this one has: %s)", name, strings.Join(names, ", "))
 }
 
 func (t *Targets) ownWritable(_ context.Context, req *peerRequest) (*peerReply, error) {
@@ -105,7 +117,7 @@ func (t *Targets) ownWritable(_ context.Context, req *peerRequest) (*peerReply, 
 	if own.ReadOnly() {
 		return nil, conflict("the backup target %s is read-only", name)
 	}
-	return &peerReply{Name: name}, nil
+	return &peerReply{Name: name, ServerID: t.ServerID}, nil
 }
 
 // describe returns a backup's manifest without the content of disks and firmware.
@@ -126,7 +138,7 @@ func (t *Targets) ownDescribe(ctx context.Context, req *peerRequest) (*peerReply
 	if err != nil {
 		return nil, err
 	}
-	m, err := own.Folder(string(req.InstanceID)).Manifest(ctx, string(req.ID))
+	m, err := folderIn(own, req.Key).Manifest(ctx, string(req.ID))
 	if err != nil {
 		return nil, err
 	}

@@ -3,9 +3,12 @@ package backup
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -21,6 +24,7 @@ var HostMethods = []string{backups.MethodPlan, backups.MethodHas, backups.Method
 func (s *Service) Register(r *rpc.Server) {
 	rpc.Handle(r, methodWritable, rpc.ServerOnly, s.Targets.ownWritable)
 	rpc.Handle(r, methodDescribe, rpc.ServerOnly, s.Targets.ownDescribe)
+	rpc.Handle(r, methodScan, rpc.ServerOnly, s.ownScan)
 	rpc.Handle(r, backups.MethodPlan, rpc.AnyAgent, s.Plan)
 	for _, method := range []string{backups.MethodHas, backups.MethodPut, backups.MethodGet, backups.MethodCheck} {
 		rpc.Handle(r, method, rpc.AnyAgent, func(ctx context.Context, req *backups.Request) (*backups.Reply, error) {
@@ -33,37 +37,62 @@ func (s *Service) Register(r *rpc.Server) {
 // transfer is a backup or restore, as seen by one call of its host.
 type transfer struct {
 	rd     state.Reader
-	op     *instances.Operation
 	backup *backups.Backup
-	target *target.Target
-	folder *target.Folder
+	saves  bool
+	// receivers names the disk that gets each disk of the backup in a restore. The others are skipped.
+	receivers map[int]string
+	target    *target.Target
+	folder    *target.Folder
 }
 
-func (t *transfer) saves() bool { return t.op.Kind == instances.OpSaveBackup }
+// ofOperation sets what the transfer is, if the host executes an operation that is one.
+func (t *transfer) ofOperation(req *backups.Request) {
+	op := instances.GetOperation(t.rd, req.OperationID)
+	switch {
+	case op == nil || op.Status != instances.OpRunning || op.HostID != req.HostID:
+	case op.Kind == instances.OpSaveBackup:
+		t.backup, t.saves = backups.Get(t.rd, structs.InstanceBackupID(op.ID)), true
+	case op.Kind == instances.OpRestoreBackup:
+		t.backup = backups.Get(t.rd, op.Args.Restore.BackupID)
+		t.receivers = maps.Collect(slices.All(op.Args.Restore.Disks))
+	}
+}
 
-// transferOf returns the operation that a request names, if its host executes it. So a host reaches only the
-// folder of that operation, and only while it runs.
+// ofJob is ofOperation for the job of a volume.
+func (t *transfer) ofJob(req *backups.Request) {
+	v := volumes.GetVolume(t.rd, req.VolumeID)
+	if v == nil || v.Engine != req.HostID || len(v.Jobs) == 0 {
+		return
+	}
+	j := v.Jobs[0]
+	if j.Number != req.Job || j.Saved == nil {
+		return
+	}
+	t.backup, t.saves = backups.Get(t.rd, j.Saved.BackupID), j.Kind == volumes.JobSave
+	t.receivers = map[int]string{j.Saved.Index: string(v.ID)}
+}
+
+// transferOf returns the work that a request names, if its host executes it. So a host reaches only the
+// folder of that work, and only while it runs.
 func (s *Service) transferOf(ctx context.Context, req *backups.Request) (*transfer, error) {
 	rd, err := s.core.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t := &transfer{rd: rd, op: instances.GetOperation(rd, req.OperationID)}
-	switch {
-	case t.op == nil || t.op.Status != instances.OpRunning || t.op.HostID != req.HostID:
-	case t.saves():
-		t.backup = backups.Get(rd, structs.InstanceBackupID(t.op.ID))
-	case t.op.Kind == instances.OpRestoreBackup:
-		t.backup = backups.Get(rd, t.op.Args.Restore.BackupID)
+	t := &transfer{rd: rd}
+	if req.VolumeID != "" {
+		t.ofJob(req)
+	} else {
+		t.ofOperation(req)
 	}
 	if t.backup == nil {
-		return nil, conflict("the host executes no backup or restore with the id %.80q", req.OperationID)
+		return nil, conflict("the host executes no such backup or restore")
 	}
 	t.target, err = s.Targets.own(t.backup.Target)
 	if err != nil {
 		return nil, err
 	}
-	t.folder = t.target.Folder(string(t.backup.InstanceID))
+	t.folder = folderIn(t.target, t.backup.Key)
 	return t, nil
 }
 
@@ -73,32 +102,36 @@ func (s *Service) Plan(ctx context.Context, req *backups.Request) (*backups.Plan
 	switch {
 	case err != nil:
 		return nil, err
-	case !t.saves():
-		return s.planRestore(ctx, t)
+	case !t.saves:
+		return s.planRestore(ctx, t, req.VolumeID == "")
 	case t.backup.Status != backups.Creating:
 		return &backups.Plan{}, nil
 	case backups.Pruning(t.rd, t.backup.Key):
 		return &backups.Plan{Wait: true}, nil
 	}
 	plan := &backups.Plan{Rate: s.Rate}
-	for _, d := range disksOf(t.rd, instances.GetInstance(t.rd, t.op.InstanceID)) {
+	for _, d := range disksIn(t.rd, t.backup.Key) {
 		plan.Disks = append(plan.Disks, backups.Disk{Name: d.Name, Size: d.Size})
 	}
 	return plan, s.claim(ctx, t.target)
 }
 
-func (s *Service) planRestore(ctx context.Context, t *transfer) (*backups.Plan, error) {
+func (s *Service) planRestore(ctx context.Context, t *transfer, withFirmware bool) (*backups.Plan, error) {
 	m, err := t.folder.Manifest(ctx, string(t.backup.ID))
 	if err != nil {
 		return nil, s.noteDamage(ctx, t, err)
 	}
-	names := t.op.Args.Restore.Disks
-	if len(names) != len(m.Disks) {
-		return nil, conflict("the manifest of backup %s has %d disks (want %d)", m.ID, len(m.Disks), len(names))
+	for index := range t.receivers {
+		if index >= len(m.Disks) {
+			return nil, conflict("the manifest of backup %s lacks disk %d", m.ID, index)
+		}
 	}
-	plan := &backups.Plan{Machine: backups.Machine{UEFIVariables: m.UEFIVariables, TPMState: m.TPMState}}
+	plan := &backups.Plan{}
+	if withFirmware {
+		plan.UEFIVariables, plan.TPMState = m.UEFIVariables, m.TPMState
+	}
 	for i, d := range m.Disks {
-		disk := backups.Disk{Name: names[i], Size: d.Size}
+		disk := backups.Disk{Name: t.receivers[i], Size: d.Size}
 		for _, c := range d.Chunks {
 			disk.Chunks = disk.Chunks.Add(c.Index, c.Sum)
 		}
@@ -115,8 +148,8 @@ func (s *Service) Chunk(ctx context.Context, method string, req *backups.Request
 	if err != nil {
 		return nil, err
 	}
-	if t.saves() != (method == backups.MethodHas || method == backups.MethodPut) {
-		return nil, conflict("operation %s does not use %s", t.op.ID, method)
+	if t.saves != (method == backups.MethodHas || method == backups.MethodPut) {
+		return nil, conflict("the work of the host does not use %s", method)
 	}
 	reply := &backups.Reply{}
 	if method == backups.MethodPut {
@@ -191,8 +224,8 @@ func (s *Service) Commit(ctx context.Context, req *backups.Request, result *back
 	switch {
 	case err != nil:
 		return err
-	case !t.saves():
-		return conflict("operation %s makes no backup", t.op.ID)
+	case !t.saves:
+		return conflict("the work of the host makes no backup")
 	case t.backup.Status != backups.Creating: // a repetition
 		return nil
 	}
@@ -200,26 +233,31 @@ func (s *Service) Commit(ctx context.Context, req *backups.Request, result *back
 	if err != nil {
 		return err
 	}
-	if err := s.claim(ctx, t.target); err != nil { // a restored cloud may have taken over since the plan
+	return s.commit(ctx, t.target, t.backup.Key, m)
+}
+
+// commit writes a manifest, records it, and expires the backups that it replaces.
+func (s *Service) commit(ctx context.Context, t *target.Target, k backups.Key, m *target.Manifest) error {
+	if err := s.claim(ctx, t); err != nil { // a restored cloud may have taken over since the run began
 		return err
 	}
-	stored, err := t.folder.Commit(ctx, m)
+	stored, err := folderIn(t, k).Commit(ctx, m)
 	if errors.Is(err, target.ErrDamaged) { // a verification has removed a chunk; the next attempt sends it
 		return structs.Errorf(structs.KindUnavailable, "%v", err)
 	}
 	if err != nil {
 		return err
 	}
-	_, err = backups.Scan.Propose(ctx, s.core, &backups.ScanRequest{Key: t.backup.Key, ServerID: s.ServerID,
+	_, err = backups.Scan.Propose(ctx, s.core, &backups.ScanRequest{Key: k, ServerID: s.Targets.ServerID,
 		Found: []backups.Backup{recordOf(m)}, Stored: &stored, Now: s.now()})
 	if err != nil {
 		return err
 	}
-	if backups.HasStatus(t.rd, t.backup.Key, backups.Damaged) { // this run may have sent what they lack
-		s.askVerification(ctx, t.backup.Key)
+	if backups.HasStatus(s.core.Stale(), k, backups.Damaged) { // this run may have sent what they lack
+		s.askVerification(ctx, k)
 	}
-	if err := s.scanFolder(ctx, t.target, t.backup.InstanceID); err != nil { // the next scan reports it, too
-		s.Logger.Warn("old backups not expired", "instance_id", t.backup.InstanceID, "error", err)
+	if err := s.scanFolder(ctx, t, k); err != nil { // the next scan reports it, too
+		s.Logger.Warn("old backups not expired", "source", k.Source(), "error", err)
 	}
 	return nil
 }

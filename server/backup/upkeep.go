@@ -12,12 +12,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
 
-// RunTasks prunes and verifies folders until ctx ends.
+// RunTasks saves the cloud, and prunes and verifies folders, until ctx ends.
 func (s *Service) RunTasks(ctx context.Context) {
 	w := worker.New(worker.Options{Logger: s.Logger})
 	w.Handle(backups.PruneTask, map[steps.Name]worker.Func{backups.StepPrune: s.prune})
 	w.Handle(backups.VerifyTask, map[steps.Name]worker.Func{backups.StepVerify: s.verify})
-	w.Run(ctx, s.core, s.ServerID)
+	w.Handle(backups.CloudTask, map[steps.Name]worker.Func{backups.StepSaveCloud: s.saveCloud})
+	w.Run(ctx, s.core, s.Targets.ServerID)
 }
 
 // folderOf returns the folder of a task, when this cloud is known to be the target's writer.
@@ -32,7 +33,7 @@ func (s *Service) folderOf(ctx context.Context, k backups.Key) (state.Reader, *t
 		}
 	}
 	rd, err := s.core.Read(ctx)
-	return rd, t.Folder(string(k.InstanceID)), err
+	return rd, folderIn(t, k), err
 }
 
 func (s *Service) prune(ctx context.Context, task *tasks.Task) error {
@@ -80,7 +81,7 @@ func (s *Service) verify(ctx context.Context, task *tasks.Task) error {
 	for _, id := range ids {
 		req.Verdicts = append(req.Verdicts, backups.Verdict{ID: structs.InstanceBackupID(id), Damage: damaged[id]})
 		if damaged[id] != "" {
-			s.Logger.Error("backup is damaged", "backup_id", id, "instance_id", k.InstanceID, "error", damaged[id])
+			s.Logger.Error("backup is damaged", "backup_id", id, "source", k.Source(), "error", damaged[id])
 		}
 	}
 	_, err = backups.Verified.Propose(ctx, s.core, req)

@@ -25,6 +25,9 @@ func parseBatch(in scope, spec *api.GroupSpec, g *jobs.Group) {
 			in.add(block.path, "a batch job has no %s block", block.name)
 		}
 	}
+	if spec.Backup != "" {
+		in.add("backup", "a batch job has no backups")
+	}
 	b, in := cmp.Or(spec.Batch, &api.BatchSpec{}), in.only("batch")
 	g.Batch = jobs.Batch{Timeout: in.duration("timeout", b.Timeout, day, time.Second, 365*day),
 		Retries:       in.number("retries", b.Retries, 0, maxRestarts),

@@ -29,6 +29,10 @@ func (s *service) backupRoutes() []httpapi.Route {
 			Handler: s.verifyBackup},
 		{Method: post, Path: one + "/restore", Rule: backup.RuleRestore, Query: noQuery, Status: http.StatusAccepted,
 			Body: schemaOf[api.BackupRestoreRequest](), Handler: s.restoreBackup},
+		{Method: post, Path: "/operator/backup/restore", Rule: ruleRestoreState,
+			Query: restoreQuery, Body: schemaOf[api.CloudRestoreRequest](), Handler: s.restoreCloud},
+		{Method: post, Path: "/operator/backup/restore-lost", Rule: httpapi.Admin("kilonova:operator:backup:restore_lost"),
+			Query: noQuery, Body: schemaOf[api.LostRestoreRequest](), Handler: s.restoreLost},
 	}
 }
 
@@ -41,15 +45,19 @@ func backupID(r *httpapi.Request) structs.InstanceBackupID {
 
 // viewBackup converts a backup's own record. Only administrators see the errors that name hosts and files.
 func viewBackup(b *backups.Backup, admin bool) *api.Backup {
-	v := &api.Backup{ID: string(b.ID), InstanceID: string(b.InstanceID), InstanceName: b.InstanceName,
+	v := &api.Backup{ID: string(b.ID), Kind: b.Kind.String(), SourceID: b.SourceID, SourceName: b.SourceName,
 		ProjectID: string(b.ProjectID), Target: b.Target, Policy: b.PolicyName, Status: string(b.Status),
 		Error: b.Cause, CreatedAt: stamp(b.CreatedAt)}
+	if b.Kind == backups.KindInstance {
+		v.InstanceID, v.InstanceName = b.SourceID, b.SourceName
+	}
 	if admin {
 		v.Error = b.Error
 	}
 	if c := b.Content; c != nil {
 		v.Consistency, v.Disks = c.Consistency, c.Disks
 		v.SizeBytes, v.DataBytes = c.Size, c.Data
+		v.LostFiles = c.LostFiles
 	}
 	return v
 }
@@ -76,8 +84,13 @@ func viewWholeBackup(st state.Reader, b *backups.Backup, admin bool) *api.Backup
 	return v
 }
 
+// isListed reports whether a backup is among those of a project, or of all. That of the cloud has no project.
+func isListed(b *backups.Backup, project structs.ProjectID, all bool) bool {
+	return all || (b.ProjectID == project && b.Kind != backups.KindCloud)
+}
+
 func streamBackup(v any, c *policy.Caller, all bool) any {
-	if b, ok := v.(*backups.Backup); ok && (all || b.ProjectID == c.ProjectID) {
+	if b, ok := v.(*backups.Backup); ok && isListed(b, c.ProjectID, all) {
 		return viewBackup(b, c.IsAdmin())
 	}
 	return nil
@@ -98,11 +111,11 @@ func listBackups(r *httpapi.Request) (any, error) {
 	source := backups.OfProject(st, project)
 	switch {
 	case instance != "":
-		source = state.Where(backups.OfInstance(st, structs.InstanceID(instance)),
-			func(b *backups.Backup) bool { return all || b.ProjectID == project })
+		source = backups.OfSource(st, instance)
 	case all:
 		source = backups.All(st)
 	}
+	source = state.Where(source, func(b *backups.Backup) bool { return isListed(b, project, all) })
 	found, err := httpapi.Paginate(source, p, func(b *backups.Backup) string { return string(b.ID) })
 	if err != nil {
 		return nil, err
@@ -169,5 +182,6 @@ func (s *service) restoreBackup(r *httpapi.Request) (any, error) {
 	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
-	return s.opts.Backups.Restore(r.Context(), r.Caller, s.opts.Compute, backupID(r), &req)
+	with := backup.Services{Compute: s.opts.Compute, Volume: s.opts.Volumes}
+	return s.opts.Backups.Restore(r.Context(), r.Caller, with, backupID(r), &req)
 }

@@ -21,6 +21,8 @@ func (s *service) backupPolicyRoutes() []httpapi.Route {
 		{Method: http.MethodGet, Path: one, Rule: show, Query: noQuery, Handler: s.showBackupPolicy},
 		{Method: http.MethodPut, Path: one, Rule: backup.RuleSetPolicy, Query: noQuery,
 			Body: schemaOf[api.BackupPolicySpec]("cron", "keep"), Handler: s.setBackupPolicy},
+		{Method: http.MethodPost, Path: one + "/run", Rule: backup.RuleSetPolicy, Query: noQuery,
+			Status: http.StatusAccepted, Handler: s.runBackupPolicy},
 		{Method: http.MethodDelete, Path: one, Rule: backup.RuleSetPolicy, Query: noQuery,
 			Status: http.StatusNoContent, Handler: s.deleteBackupPolicy},
 	}
@@ -42,16 +44,24 @@ func streamBackupPolicy(v any, c *policy.Caller, all bool) any {
 
 const maxOverdueShown = 100
 
-// viewWholePolicy adds the state of the instances that the caller may see.
+// viewWholePolicy adds the state of the sources that the caller may see.
 func (s *service) viewWholePolicy(st state.Reader, p *backups.Policy, c policy.Caller) *api.BackupPolicy {
 	v, admin := viewBackupPolicy(p), c.IsAdmin()
 	now := s.opts.Backups.Now()
 	v.NextRun.Time = backup.NextRun(p, now)
 	for standing := range backup.Standings(st, p, now) {
-		if !admin && standing.Instance.ProjectID != c.ProjectID {
+		if !admin && standing.ProjectID != c.ProjectID {
 			continue
 		}
-		v.Instances++
+		switch standing.Kind {
+		case backups.KindInstance:
+			v.Instances++
+		case backups.KindVolume:
+			v.Volumes++
+		}
+		if standing.Pending {
+			v.Pending++
+		}
 		if standing.Overdue {
 			v.Overdue++
 		}
@@ -63,7 +73,7 @@ func (s *service) viewWholePolicy(st state.Reader, p *backups.Policy, c policy.C
 }
 
 func viewOverdue(standing backup.Standing, admin bool) api.OverdueInstance {
-	v := api.OverdueInstance{ID: string(standing.Instance.ID), Name: standing.Instance.Name,
+	v := api.OverdueInstance{Kind: standing.Kind.String(), ID: standing.ID, Name: standing.Name,
 		Reason: "it waits for its host, or for the end of an operation"}
 	if standing.Last != nil {
 		v.LastBackup = stamp(standing.Last.CreatedAt)
@@ -119,6 +129,13 @@ func (s *service) setBackupPolicy(r *httpapi.Request) (any, error) {
 		TimeZone: spec.TimeZone, Keep: backups.Keep(spec.Keep), Target: spec.Target, Tag: spec.Tag,
 		AllProjects: spec.AllProjects})
 	if err != nil {
+		return nil, err
+	}
+	return s.showBackupPolicy(r)
+}
+
+func (s *service) runBackupPolicy(r *httpapi.Request) (any, error) {
+	if err := s.opts.Backups.RunPolicy(r.Context(), r.Caller, r.Vars["id"]); err != nil {
 		return nil, err
 	}
 	return s.showBackupPolicy(r)

@@ -28,6 +28,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
 // Options configure the service.
@@ -43,6 +44,8 @@ type Options struct {
 	Jobs *job.Service
 	// Backups answers the routes of backups and their policies.
 	Backups *backup.Service
+	// Volumes creates the volumes that get one disk of a backup. It is nil with an external Block Storage service.
+	Volumes *volume.Service
 	// Images copies images from other regions; nil with an external Glance.
 	Images *image.Service
 	// Maintenance answers the routes of drains and of the rebalancer.
@@ -130,7 +133,7 @@ func (s *service) routes() []httpapi.Route {
 			Handler: s.lostObjects},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true, Audited: true},
-		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),
+		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: ruleRestoreState,
 			Query: restoreQuery, Handler: restoreSnapshot, Raw: true},
 
 		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: hostsQuery, Handler: listHosts},

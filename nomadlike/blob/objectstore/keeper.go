@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -212,6 +213,9 @@ func (k *keeper) isPinned(id objects.BlobID) bool {
 
 // remove removes the files of deleted blobs.
 func (k *keeper) remove(r state.Reader) (err error) {
+	if backups.HoldsData(r) {
+		return nil
+	}
 	for id, due := range k.deleted {
 		if time.Now().Before(due) || k.isPinned(id) {
 			continue

@@ -1,9 +1,10 @@
-// Package backups has the records of backups of instances, their policies, and the time at which an
-// operator last saved the state. The data of a backup is in a target, whose manifests decide what
+// Package backups has the records of backups of instances, volumes and the cloud, their policies, and the
+// time at which the state was last saved. The data of a backup is in a target, whose manifests decide what
 // exists: a scan of the target rebuilds the records.
 package backups
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -12,8 +13,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// MaxPerInstance limits the backups of one instance.
-const MaxPerInstance = 200
+// MaxPerSource limits the backups of one instance, volume or cluster.
+const MaxPerSource = 200
 
 // Status is the state of a backup.
 type Status string
@@ -23,22 +24,22 @@ const (
 	Creating  Status = "creating"
 	Available Status = "available"
 	Failed    Status = "failed"    // its run has written no manifest
-	Cancelled Status = "cancelled" // another operation on the instance has ended its run
+	Cancelled Status = "cancelled" // other work on its source has ended its run
 	Damaged   Status = "damaged"   // a verification could not read all of it
 	Missing   Status = "missing"   // the target has lost its manifest
 	Deleting  Status = "deleting"
 )
 
-// Backup is the record of one backup of an instance. Its id is that of the operation that makes it.
+// Backup is the record of one backup. That of an instance has the id of the operation that makes it.
 type Backup struct {
 	structs.Meta
 	Key
-	ID           structs.InstanceBackupID `codec:"id"`
-	ProjectID    structs.ProjectID        `codec:"p"`
-	InstanceName string                   `codec:"n"`
-	PolicyID     string                   `codec:"pol,omitempty"`
-	PolicyName   string                   `codec:"poln,omitempty"`
-	Status       Status                   `codec:"st"`
+	ID         structs.InstanceBackupID `codec:"id"`
+	ProjectID  structs.ProjectID        `codec:"p"` // "" for the cloud
+	SourceName string                   `codec:"n"`
+	PolicyID   string                   `codec:"pol,omitempty"`
+	PolicyName string                   `codec:"poln,omitempty"`
+	Status     Status                   `codec:"st"`
 	// Error is for administrators, and Cause is the same without the names of hosts and files.
 	Error string `codec:"e,omitempty"`
 	Cause string `codec:"c,omitempty"`
@@ -57,6 +58,10 @@ type Content struct {
 	Disks       int    `codec:"d"`
 	Size        int64  `codec:"sz"` // bytes of all disks
 	Data        int64  `codec:"dt"` // bytes of their chunks that are not zero
+	// Volumes are the disks that are volumes.
+	Volumes []structs.VolumeID `codec:"v,omitempty"`
+	// LostFiles counts the images and objects that a backup of the cloud lacks, because no server had them.
+	LostFiles int `codec:"lost,omitempty"`
 }
 
 // Unsuccessful reports whether the backup's run has ended without a manifest.
@@ -67,12 +72,17 @@ var backupTable = state.NewTable("backups", func(v *Backup) []string { return []
 	state.NewIndex("project", func(v *Backup, keys *state.Keys) {
 		keys.Add(string(v.ProjectID), state.NewestFirst(v.CreatedAt))
 	}),
-	state.NewIndex("instance", func(v *Backup, keys *state.Keys) {
-		keys.Add(string(v.InstanceID), state.NewestFirst(v.CreatedAt))
+	state.NewIndex("source", func(v *Backup, keys *state.Keys) {
+		keys.Add(v.SourceID, state.NewestFirst(v.CreatedAt))
+	}),
+	state.NewIndex("volume", func(v *Backup, keys *state.Keys) {
+		for _, id := range cmp.Or(v.Content, &Content{}).Volumes {
+			keys.Add(string(id), state.NewestFirst(v.CreatedAt))
+		}
 	}),
 	state.NewIndex("status", func(v *Backup, keys *state.Keys) {
 		if v.Status != Available {
-			keys.Add(string(v.Status), v.Target, string(v.InstanceID))
+			keys.Add(string(v.Status), v.Target, v.SourceID)
 		}
 	}))
 
@@ -92,14 +102,19 @@ func OfProject(r state.Reader, p structs.ProjectID) iter.Seq[*Backup] {
 	return backupTable.Scan(r, "project", string(p))
 }
 
-// OfInstance iterates over an instance's backups in all targets, newest first.
-func OfInstance(r state.Reader, id structs.InstanceID) iter.Seq[*Backup] {
-	return backupTable.Scan(r, "instance", string(id))
+// OfSource iterates over the backups of an instance, volume or cluster in all targets, newest first.
+func OfSource[ID ~string](r state.Reader, id ID) iter.Seq[*Backup] {
+	return backupTable.Scan(r, "source", string(id))
+}
+
+// WithVolume iterates over the backups that have a volume, alone or with its instance, newest first.
+func WithVolume(r state.Reader, id structs.VolumeID) iter.Seq[*Backup] {
+	return backupTable.Scan(r, "volume", string(id))
 }
 
 // InFolder iterates over the backups in a folder, newest first.
 func InFolder(r state.Reader, k Key) iter.Seq[*Backup] {
-	return state.Where(OfInstance(r, k.InstanceID), func(b *Backup) bool { return b.Key == k })
+	return state.Where(OfSource(r, k.SourceID), func(b *Backup) bool { return b.Key == k })
 }
 
 // WithStatus iterates over the backups with a status other than Available, by folder.
@@ -109,7 +124,7 @@ func WithStatus(r state.Reader, s Status) iter.Seq[*Backup] {
 
 // HasStatus reports whether a folder has a backup with a status other than Available.
 func HasStatus(r state.Reader, k Key, s Status) bool {
-	return backupTable.First(r, "status", string(s), k.Target, string(k.InstanceID)) != nil
+	return backupTable.First(r, "status", string(s), k.Target, k.SourceID) != nil
 }
 
 // ReadOnly reports whether a backup is in a target to which this cloud does not write.
@@ -143,14 +158,13 @@ func SetRestoredTo(tx *state.Txn, id structs.InstanceBackupID, to []structs.Inst
 // Begin adds the record of a run that begins. quota limits the bytes that the project stores; nil is no limit.
 func Begin(tx *state.Txn, b Backup, quota *int64) error {
 	n := 0
-	for other := range OfInstance(tx, b.InstanceID) {
+	for other := range OfSource(tx, b.SourceID) {
 		if other.Content != nil && other.Status != Deleting {
 			n++
 		}
 	}
-	if n >= MaxPerInstance {
-		return structs.Errorf(structs.KindQuota, "instance %s has %d backups, which is the limit: delete some",
-			b.InstanceID, n)
+	if n >= MaxPerSource {
+		return structs.Errorf(structs.KindQuota, "%s has %d backups, which is the limit: delete some", b.Source(), n)
 	}
 	if quota != nil && Stored(tx, b.ProjectID) >= *quota {
 		return structs.Errorf(structs.KindQuota, "the project's backups fill its quota of %d GiB: delete some",
@@ -206,7 +220,7 @@ func remove(tx *state.Txn, b *Backup) {
 	for range InFolder(tx, b.Key) {
 		return
 	}
-	folderTable.Delete(tx, b.Target, string(b.InstanceID))
+	folderTable.Delete(tx, b.Target, b.SourceID)
 }
 
 // Refuse records why a policy's run could not begin.

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"iter"
 	"strings"
 	"time"
@@ -12,22 +13,40 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/tasks"
 )
 
-// Key names the folder of an instance in a target.
+// Kind says what a backup has.
+type Kind string
+
+// Kinds of backups.
+const (
+	KindInstance Kind = ""
+	KindVolume   Kind = "volume" // one that no guest uses
+	KindCloud    Kind = "cloud"  // the state, with the data of images and objects
+)
+
+func (k Kind) String() string { return cmp.Or(string(k), "instance") }
+
+// Key names a folder in a target.
 type Key struct {
-	Target     string             `codec:"t"`
-	InstanceID structs.InstanceID `codec:"i"`
+	Target string `codec:"t"`
+	Kind   Kind   `codec:"knd,omitempty"`
+	// SourceID is the id of the instance, volume or cluster.
+	SourceID string `codec:"i"`
 }
 
+// Source names what the folder's backups are of, as in "volume ID".
+func (k Key) Source() string { return k.Kind.String() + " " + k.SourceID }
+
 // Subject returns the subject of the folder's tasks.
-func (k Key) Subject() string { return string(k.InstanceID) + "/" + k.Target }
+func (k Key) Subject() string { return k.SourceID + "/" + k.Target + "/" + string(k.Kind) }
 
 // KeyOf is the inverse of Subject.
 func KeyOf(subject string) Key {
-	id, target, _ := strings.Cut(subject, "/")
-	return Key{Target: target, InstanceID: structs.InstanceID(id)}
+	id, rest, _ := strings.Cut(subject, "/")
+	target, kind, _ := strings.Cut(rest, "/")
+	return Key{Target: target, Kind: Kind(kind), SourceID: id}
 }
 
-// Folder has the backups of one instance in one target, which share their chunks. Its record exists while it
+// Folder has the backups of one source in one target, which share their chunks. Its record exists while it
 // has a backup.
 type Folder struct {
 	structs.Meta
@@ -51,7 +70,7 @@ type Folder struct {
 }
 
 var folderTable = state.NewTable("backup_folders",
-	func(v *Folder) []string { return []string{v.Target, string(v.InstanceID)} },
+	func(v *Folder) []string { return []string{v.Target, v.SourceID} },
 	state.NewIndex("project", func(v *Folder, keys *state.Keys) { keys.Add(string(v.ProjectID)) }),
 	state.NewIndex("verify", func(v *Folder, keys *state.Keys) {
 		if v.Verify {
@@ -61,7 +80,7 @@ var folderTable = state.NewTable("backup_folders",
 
 // GetFolder returns a folder, or nil.
 func GetFolder(r state.Reader, k Key) *Folder {
-	return folderTable.Get(r, k.Target, string(k.InstanceID))
+	return folderTable.Get(r, k.Target, k.SourceID)
 }
 
 // Folders iterates over all folders, by target.

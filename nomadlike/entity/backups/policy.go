@@ -26,9 +26,12 @@ type Policy struct {
 	Keep      Keep              `codec:"k"`
 	Target    string            `codec:"t"`
 	// Tag selects instances; "" selects all.
-	Tag         string       `codec:"tag,omitempty"`
+	Tag string `codec:"tag,omitempty"`
+	// AllProjects also selects the cloud itself, and the volumes that no guest uses.
 	AllProjects bool         `codec:"all,omitempty"`
 	CreatedAt   structs.Time `codec:"created"`
+	// AskedAt is when a user has last asked for a run outside of the schedule.
+	AskedAt structs.Time `codec:"ask,omitempty"`
 }
 
 // Keep counts the backups of an instance that stay: the last ones, and the newest one in each of so many hours,
@@ -60,6 +63,8 @@ func PoliciesOf(r state.Reader, p structs.ProjectID) iter.Seq[*Policy] {
 type PolicyRequest struct {
 	Policy Policy `codec:"p"`
 	Delete bool   `codec:"d,omitempty"`
+	// Run changes only AskedAt of the policy with the id.
+	Run bool `codec:"run,omitempty"`
 	// Admin allows a change of a policy for all projects.
 	Admin bool `codec:"adm,omitempty"`
 }
@@ -74,8 +79,14 @@ var PolicySet = fsm.RegisterOnce(987, "backup-policy-set", func(tx *state.Txn, r
 	case r.Delete:
 		deletePolicy(tx, p.ID)
 		return fsm.None{}, nil
+	case r.Run && old == nil:
+		return fsm.None{}, structs.Errorf(structs.KindNotFound, "the backup policy was deleted")
+	case r.Run:
+		asked := *old
+		asked.AskedAt = p.AskedAt
+		p = &asked
 	case old != nil:
-		p.CreatedAt = old.CreatedAt
+		p.CreatedAt, p.AskedAt = old.CreatedAt, old.AskedAt
 	case len(slices.Collect(PoliciesOf(tx, p.ProjectID))) >= MaxPolicies:
 		return fsm.None{}, structs.Errorf(structs.KindQuota, "the project has %d backup policies, which is the limit",
 			MaxPolicies)

@@ -38,12 +38,19 @@ const (
 	MethodCommit = "Backup.Commit" // writes the manifest
 )
 
-// Request is a call of the host that executes an operation.
+// Work names what a host executes: an operation of an instance, or a job of a volume.
+type Work struct {
+	OperationID structs.OperationID `codec:"o,omitempty"`
+	VolumeID    structs.VolumeID    `codec:"v,omitempty"`
+	Job         uint64              `codec:"j,omitempty"`
+}
+
+// Request is a call of the host that executes a backup or restore.
 type Request struct {
-	HostID      structs.HostID      `codec:"h"`
-	OperationID structs.OperationID `codec:"o"`
-	Sum         []byte              `codec:"s,omitempty"`
-	Data        []byte              `codec:"d,omitempty"`
+	Work
+	HostID structs.HostID `codec:"h"`
+	Sum    []byte         `codec:"s,omitempty"`
+	Data   []byte         `codec:"d,omitempty"`
 }
 
 // Reply answers a Request about a chunk.

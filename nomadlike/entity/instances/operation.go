@@ -234,7 +234,8 @@ type OperationArgs struct {
 	BareMetal bool `codec:"bm,omitempty" since:"15"`
 	// DataGiB is the size of the image or disks that the operation copies. It extends the deadlines of such steps.
 	DataGiB int64 `codec:"gib,omitempty" since:"16,drop"`
-	// Restore is what a restore of a backup writes. A build with it leaves the guest off, and a restore follows.
+	// Restore is what a restore of a backup writes. A build or evacuation with it leaves the guest off, and a
+	// restore follows.
 	// StayOff then keeps the guest off after that, too.
 	Restore *Restore `codec:"rst,omitempty" since:"16"`
 }

@@ -14,17 +14,27 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
-// BackupRequest begins a backup of an instance. It is refused like an OperationCreateRequest, and with KindQuota.
+// BackupRequest begins a backup. It is KindQuota past a limit, and that of an instance is refused like an
+// OperationCreateRequest.
 type BackupRequest struct {
-	Operation instances.Operation `codec:"o"`
-	Backup    backups.Backup      `codec:"b"`
-	Quota     *int64              `codec:"q"` // bytes for each project; nil is no limit
+	Operation instances.Operation `codec:"o"` // only for an instance
+	// ServerID has the target. It is asked first to save the cloud.
+	ServerID structs.ServerID `codec:"srv,omitempty"`
+	Backup   backups.Backup   `codec:"b"`
+	Quota    *int64           `codec:"q"` // bytes for each project; nil is no limit
 }
 
 // BackupBegin applies a BackupRequest.
 var BackupBegin = fsm.RegisterOnce(980, "backup-begin", func(tx *state.Txn, r *BackupRequest) (fsm.None, error) {
 	if err := backups.Begin(tx, r.Backup, r.Quota); err != nil {
 		return fsm.None{}, err
+	}
+	switch r.Backup.Kind {
+	case backups.KindCloud:
+		backups.PreferServer(tx, r.Backup.Key, r.ServerID)
+		return fsm.None{}, nil
+	case backups.KindVolume:
+		return fsm.None{}, volumes.BeginSave(tx, structs.VolumeID(r.Backup.SourceID), r.Backup.ID, r.Backup.CreatedAt)
 	}
 	_, err := applyOperationCreate(tx, &instances.OperationCreateRequest{Operation: r.Operation,
 		Now: r.Backup.CreatedAt})
@@ -46,6 +56,9 @@ var BackupDelete = fsm.RegisterOnce(983, "backup-delete",
 				return fsm.None{}, structs.Errorf(structs.KindConflict, "backup %s is being restored", r.ID)
 			}
 		}
+		if volumes.ReadsSaved(tx, r.ID) {
+			return fsm.None{}, structs.Errorf(structs.KindConflict, "backup %s is being restored to a volume", r.ID)
+		}
 		for _, id := range incompleteFrom(tx, r.ID) {
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "instance %s needs backup %s to complete its "+
 				"restore: do that, or delete the instance", id, r.ID)
@@ -55,6 +68,11 @@ var BackupDelete = fsm.RegisterOnce(983, "backup-delete",
 
 // checkBackupWork refuses a backup or restore that could not work, and accepts all other operations.
 func checkBackupWork(tx *state.Txn, ins *instances.Instance, op *instances.Operation) error {
+	if op.Args.Restore != nil {
+		if err := backups.CheckRestorable(tx, op.Args.Restore.BackupID); err != nil {
+			return err
+		}
+	}
 	if op.Kind != instances.OpSaveBackup && op.Kind != instances.OpRestoreBackup {
 		return nil
 	}
@@ -70,10 +88,7 @@ func checkBackupWork(tx *state.Txn, ins *instances.Instance, op *instances.Opera
 			return refuse("other instances may write to its multiattach volume " + string(a.VolumeID))
 		}
 	}
-	if op.Args.Restore == nil {
-		return nil
-	}
-	return backups.CheckRestorable(tx, op.Args.Restore.BackupID)
+	return nil
 }
 
 // restoreToNew makes the build of an instance restore a backup to its volumes, which are in the backup's order.

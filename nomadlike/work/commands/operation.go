@@ -133,7 +133,7 @@ func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, o
 		return err
 	}
 	if t.FromDown {
-		op.Args.StayOff = op.Args.StayOff || ins.Incomplete != nil
+		op.Args.StayOff = op.Args.StayOff || ins.Incomplete != nil || op.Args.Restore != nil
 		if id := volumes.UnreachableDisk(tx, ins.ID); id != "" {
 			return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: no host that is up has the "+
 				"data of its volume %s. Start the host of that volume again.", ins.ID, id)
@@ -538,6 +538,9 @@ func follow(tx *state.Txn, ins *instances.Instance, first *instances.Operation, 
 	next.Args.PriorVM = ins.VM
 	if k == instances.OpRestoreBackup {
 		next.Args.Restore, next.Args.StayOff = first.Args.Restore, first.Args.StayOff
+		if first.Kind == instances.OpEvacuate { // its own StayOff is always set
+			next.Args.StayOff = first.Args.PriorVM != instances.VMActive
+		}
 	}
 	if requireSuccessor(tx, ins, operation.Of(k), &next) != nil {
 		return

@@ -46,6 +46,14 @@ var backupTables = []Table{
 	},
 }
 
+// restoreIfAsked is Table.Then for an operation whose new guest may be waiting for a backup.
+func restoreIfAsked(op *instances.Operation) instances.OperationKind {
+	if op.Args.Restore == nil {
+		return ""
+	}
+	return instances.OpRestoreBackup
+}
+
 // checkComplete refuses an operation that could start or copy a guest whose restore has not completed.
 func (t *Table) checkComplete(ins *instances.Instance) error {
 	if ins.Incomplete == nil || t.Allow.Incomplete {

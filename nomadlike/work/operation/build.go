@@ -26,12 +26,7 @@ var buildTables = []Table{
 				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
 			}
 		},
-		Then: func(op *instances.Operation) instances.OperationKind {
-			if op.Args.Restore == nil {
-				return ""
-			}
-			return instances.OpRestoreBackup
-		},
+		Then:   restoreIfAsked,
 		Breaks: always,
 		Advice: "Delete the instance and create it again; if that fails too, an administrator sees the cause.",
 	},

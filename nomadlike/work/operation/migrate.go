@@ -155,6 +155,7 @@ var migrateTables = []Table{
 				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
 			}
 		},
+		Then: restoreIfAsked,
 		// As in Nova: the instance's host is down, and no other host runs it. An automatic
 		// evacuation leaves the instance as it is, so that it starts again when its host returns.
 		Breaks: func(op *instances.Operation, _ instances.Outcome) bool { return !op.Args.Automatic },

@@ -13,18 +13,33 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Folder has the backups of one instance. It is safe for concurrent use, but Prune must not run
-// while a backup of the instance does.
+// Kind says what the backups in a folder are of. It is the name of the folder above.
+type Kind string
+
+// Kinds of folders.
+const (
+	Instances Kind = "instances"
+	Volumes   Kind = "volumes"
+	Clouds    Kind = "clouds"
+)
+
+// Folder has the backups of one instance, volume or cluster. It is safe for concurrent use, but Prune
+// must not run while a backup to the folder does.
 type Folder struct {
-	target     *Target
-	instanceID string
+	target *Target
+	kind   Kind
+	id     string
 }
 
-// Folder returns the folder of an instance, which need not exist. If the id is invalid, all its
-// methods fail.
-func (t *Target) Folder(instanceID string) *Folder { return &Folder{t, instanceID} }
+// Folder returns the folder of an instance.
+func (t *Target) Folder(instanceID string) *Folder { return t.FolderOf(Instances, instanceID) }
 
-func (f *Folder) path() string { return instancesFolder + "/" + f.instanceID }
+// FolderOf returns a folder, which need not exist. If the id is invalid, all its methods fail.
+func (t *Target) FolderOf(kind Kind, id string) *Folder { return &Folder{t, kind, id} }
+
+func (f *Folder) path() string { return string(f.kind) + "/" + f.id }
+
+func (f *Folder) checkID() error { return checkID(strings.TrimSuffix(string(f.kind), "s"), f.id) }
 
 func (f *Folder) manifestsPath() string { return f.path() + "/manifests" }
 
@@ -39,7 +54,7 @@ type folderKeys struct {
 // keys derives the folder's keys from the result of masterKey or loadKey. They are nil if the
 // target has never been used.
 func (f *Folder) keys(ctx context.Context, masterKey func(context.Context) ([]byte, error)) (*folderKeys, error) {
-	if err := checkID("instance", f.instanceID); err != nil {
+	if err := f.checkID(); err != nil {
 		return nil, err
 	}
 	master, err := masterKey(ctx)
@@ -74,7 +89,7 @@ var chunkForm = lazyregexp.New(`^/chunks/[0-9a-f]{2}/[0-9a-f]{64}$`)
 func (f *Folder) chunkFiles(ctx context.Context) (sizes map[string]int64, total int64, err error) {
 	sizes, err = f.target.store.sizes(ctx, f.path()+"/chunks")
 	if err != nil {
-		return nil, 0, f.target.failure(ctx, "list the chunks of instance "+f.instanceID, err)
+		return nil, 0, f.target.failure(ctx, "list the chunks in "+f.path(), err)
 	}
 	for name, size := range sizes {
 		if chunkForm.MatchString(strings.TrimPrefix(name, f.path())) {
@@ -201,7 +216,7 @@ func (f *Folder) Commit(ctx context.Context, m *Manifest) (stored int64, err err
 	if err != nil {
 		return 0, err
 	}
-	if err := m.check(f.instanceID); err != nil {
+	if err := m.check(f); err != nil {
 		return 0, structs.Errorf(structs.KindInvalid, "invalid manifest: %v", err)
 	}
 	text, err := json.Marshal(m)
@@ -235,7 +250,7 @@ func (f *Folder) Commit(ctx context.Context, m *Manifest) (stored int64, err err
 
 // Backups returns the sorted ids of the folder's manifests.
 func (f *Folder) Backups(ctx context.Context) ([]string, error) {
-	if err := checkID("instance", f.instanceID); err != nil {
+	if err := f.checkID(); err != nil {
 		return nil, err
 	}
 	return f.target.ids(ctx, f.manifestsPath())
@@ -256,7 +271,7 @@ func (f *Folder) Manifest(ctx context.Context, id string) (*Manifest, error) {
 			return m, err
 		}
 	}
-	return nil, f.target.errorf(structs.KindNotFound, "has no backup %s of instance %s", id, f.instanceID)
+	return nil, f.target.errorf(structs.KindNotFound, "has no backup %s in %s", id, f.path())
 }
 
 func (f *Folder) manifest(ctx context.Context, k *folderKeys, id string) (*Manifest, error) {
@@ -264,7 +279,7 @@ func (f *Folder) manifest(ctx context.Context, k *folderKeys, id string) (*Manif
 	if err != nil {
 		return nil, err
 	}
-	m, err := decodeManifest(text, f.instanceID, id)
+	m, err := decodeManifest(text, f, id)
 	if err != nil {
 		return nil, f.target.corrupt(f.manifestPath(id), err)
 	}

@@ -100,7 +100,9 @@ func (t *Target) loadKey(ctx context.Context) ([]byte, error) {
 		if listErr != nil {
 			return nil, t.failure(ctx, "list its files", listErr)
 		}
-		hasData := slices.Contains(names, writerName) || slices.Contains(names, instancesFolder)
+		hasData := slices.ContainsFunc(names, func(name string) bool {
+			return name == writerName || slices.Contains([]Kind{Instances, Volumes, Clouds}, Kind(name))
+		})
 		if !hasData && !used {
 			return nil, nil
 		}

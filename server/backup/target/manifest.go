@@ -13,7 +13,7 @@ import (
 // ChunkSize is the length of a chunk in bytes. Only the last chunk of a disk may be shorter.
 const ChunkSize = 4 << 20
 
-// MaxDisks is the largest number of disks in a backup.
+// MaxDisks is the largest number of disks in a backup of an instance.
 const MaxDisks = 26
 
 const (
@@ -40,7 +40,7 @@ func (s *Sum) UnmarshalText(text []byte) error {
 	return fmt.Errorf("invalid SHA-256 %.80q (want 64 hexadecimal digits)", text)
 }
 
-// Manifest describes one backup of an instance. Its JSON is part of the format.
+// Manifest describes one backup. It has one of Instance, Volume and Cloud. Its JSON is part of the format.
 type Manifest struct {
 	ID        string    `json:"id"`
 	CreatedAt time.Time `json:"created_at"`
@@ -48,9 +48,11 @@ type Manifest struct {
 	PolicyID   string `json:"policy_id,omitempty"`
 	PolicyName string `json:"policy_name,omitempty"`
 	// Consistency is "stopped", "frozen" or "crash": the state of the file systems on the disks.
-	Consistency string   `json:"consistency"`
-	Instance    Instance `json:"instance"`
-	Ports       []Port   `json:"ports,omitempty"`
+	Consistency string          `json:"consistency"`
+	Instance    Instance        `json:"instance,omitzero"`
+	Volume      *DetachedVolume `json:"volume,omitempty"`
+	Cloud       *Cloud          `json:"cloud,omitempty"`
+	Ports       []Port          `json:"ports,omitempty"`
 	// Disks begins with the root disk.
 	Disks []Disk `json:"disks"`
 	// UEFIVariables and TPMState are in the form of the driver that Instance.Driver names.
@@ -80,6 +82,23 @@ type Instance struct {
 	KeyName         string            `json:"key_name,omitempty"`
 	PublicKeys      []string          `json:"public_keys,omitempty"`
 	ConfigDrive     bool              `json:"config_drive,omitempty"`
+}
+
+// DetachedVolume names the volume that is the only disk of a backup.
+type DetachedVolume struct {
+	ID        string `json:"id"`
+	ProjectID string `json:"project_id"`
+}
+
+// Source returns the kind and the id of the manifest's folder.
+func (m *Manifest) Source() (Kind, string) {
+	switch {
+	case m.Volume != nil:
+		return Volumes, m.Volume.ID
+	case m.Cloud != nil:
+		return Clouds, m.Cloud.ClusterID
+	}
+	return Instances, m.Instance.ID
 }
 
 // Flavor is the size of an instance.
@@ -133,6 +152,8 @@ type Disk struct {
 	Volume *Volume `json:"volume,omitempty"`
 	// Chunks are sorted by index. Those that have only zeros are left out.
 	Chunks []Chunk `json:"chunks"`
+	// Files, in a backup of the cloud, are what the disk consists of: one after the other, without gaps.
+	Files []File `json:"files,omitempty"`
 }
 
 // Volume has the properties of a disk that is a volume.
@@ -141,6 +162,8 @@ type Volume struct {
 	Type                string            `json:"type,omitempty"` // its name
 	Metadata            map[string]string `json:"metadata,omitempty"`
 	DeleteOnTermination bool              `json:"delete_on_termination,omitempty"`
+	Bootable            bool              `json:"bootable,omitempty"`
+	ImageMetadata       map[string]string `json:"image_metadata,omitempty"`
 }
 
 // Chunk is the part of a disk that begins at the byte Index * ChunkSize.
@@ -165,14 +188,14 @@ func (m *Manifest) Size() (disks, data int64) {
 
 // check tests what readers rely on. It accepts any value in the descriptive fields, so that a later
 // release can add some.
-func (m *Manifest) check(instanceID string) error {
+func (m *Manifest) check(f *Folder) error {
 	if err := checkID("backup", m.ID); err != nil {
 		return err
 	}
-	if m.Instance.ID != instanceID {
-		return fmt.Errorf("it describes the instance %q (want %s)", m.Instance.ID, instanceID)
+	if kind, id := m.Source(); kind != f.kind || id != f.id {
+		return fmt.Errorf("it describes %q among the %s (want %s)", id, kind, f.path())
 	}
-	if len(m.Disks) == 0 || len(m.Disks) > MaxDisks {
+	if len(m.Disks) == 0 || (len(m.Disks) > MaxDisks && m.Cloud == nil) {
 		return fmt.Errorf("it has %d disks (want 1 to %d)", len(m.Disks), MaxDisks)
 	}
 	names := map[string]bool{}
@@ -196,7 +219,7 @@ func (m *Manifest) check(instanceID string) error {
 	return nil
 }
 
-func decodeManifest(text []byte, instanceID, id string) (*Manifest, error) {
+func decodeManifest(text []byte, f *Folder, id string) (*Manifest, error) {
 	m := &Manifest{}
 	if err := json.Unmarshal(text, m); err != nil {
 		return nil, errors.New("its JSON is invalid") // the decoder's error may quote the manifest
@@ -204,7 +227,7 @@ func decodeManifest(text []byte, instanceID, id string) (*Manifest, error) {
 	if m.ID != id {
 		return nil, fmt.Errorf("it describes the backup %q", m.ID)
 	}
-	if err := m.check(instanceID); err != nil {
+	if err := m.check(f); err != nil {
 		return nil, err
 	}
 	return m, nil

@@ -10,8 +10,8 @@ import (
 
 // Prune removes the manifests with these ids, then the chunks that no manifest in the folder names,
 // and temporary files. It returns the bytes that the remaining chunks occupy. If a remaining
-// manifest cannot be read, it removes no chunk and fails. It is idempotent. No backup of the
-// instance may run meanwhile.
+// manifest cannot be read, it removes no chunk and fails. It is idempotent. No backup to the
+// folder may run meanwhile.
 func (f *Folder) Prune(ctx context.Context, remove []string) (stored int64, err error) {
 	t := f.target
 	if err := t.checkWritable(); err != nil {

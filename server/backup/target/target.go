@@ -1,4 +1,4 @@
-// Package target stores the backups of instances in a directory or an S3 bucket.
+// Package target stores backups in a directory or an S3 bucket.
 //
 // website/docs/backup-format.md describes the files. Every later release must open them, which the
 // recorded target in testdata checks.
@@ -28,9 +28,8 @@ import (
 
 // Names at the top of a target.
 const (
-	keyName         = "key.json"
-	writerName      = "writer.json"
-	instancesFolder = "instances"
+	keyName    = "key.json"
+	writerName = "writer.json"
 )
 
 // maxSmallFile bounds the files of the key and the writer, in bytes.
@@ -148,8 +147,11 @@ func (t *Target) Claim(ctx context.Context, w Writer) error {
 }
 
 // Instances returns the sorted ids of the instances that have a folder.
-func (t *Target) Instances(ctx context.Context) ([]string, error) {
-	return t.ids(ctx, instancesFolder)
+func (t *Target) Instances(ctx context.Context) ([]string, error) { return t.Sources(ctx, Instances) }
+
+// Sources returns the sorted ids of the folders of a kind.
+func (t *Target) Sources(ctx context.Context, kind Kind) ([]string, error) {
+	return t.ids(ctx, string(kind))
 }
 
 // ids returns the sorted names in a folder that are ids.

@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -229,7 +230,7 @@ func busy(rd state.Reader) bool {
 			return true
 		}
 	}
-	return false
+	return backups.HoldsData(rd)
 }
 
 // isUsed reports whether an image in this store has the given SHA-512.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
@@ -413,7 +414,7 @@ func TestRestoreKeepsNewerFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, random(3), got)
 
-	long := time.Now().Add(-keepUnknown - time.Hour)
+	long := time.Now().Add(-blob.KeepUnknown - time.Hour)
 	require.NoError(t, os.Chtimes(filepath.Join(s.dir, "unknown", string(piece.Blob)), long, long))
 	s.stop()
 	c.start(0, true)

@@ -33,6 +33,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/backup"
@@ -96,7 +97,8 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	})
 	auth := token.NewAuthenticator(c.core, nil)
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
-	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
+	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images),
+		RootKey: sync.OnceValue(rootkey.Key{}.Next)})
 	regions := federation.New(federation.Config{Region: "RegionOne", RPCAddr: "127.0.0.1:1",
 		Logger: hclog.NewNullLogger()}, c.core)
 	t.Cleanup(regions.Close)

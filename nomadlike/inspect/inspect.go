@@ -204,9 +204,7 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 				"creates one).",
 			info.Unsafe)
 	}
-	switch containerFormat {
-	case "", "bare", "ami", "aki", "ari":
-	default:
+	if !isPlainContainer(containerFormat) {
 		return 0, nil
 	}
 	if slices.Equal(info.Formats, []string{diskFormat}) {
@@ -234,6 +232,9 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 	return 0, structs.Errorf(structs.KindInvalid, "The image data is %s, but the image's disk_format is %s. Set "+
 		"disk_format to %s, or upload data of the format %s.", found, diskFormat, found, diskFormat)
 }
+
+// isPlainContainer reports whether Glance's container format f means that the data is the disk itself.
+func isPlainContainer(f string) bool { return f == "" || f == "bare" || f == "ami" || IsBootFile(f) }
 
 // isRawClaim reports whether Glance's disk format f means plain bytes.
 func isRawClaim(f string) bool { return f == Raw || f == "ami" || f == "aki" || f == "ari" }

@@ -17,8 +17,11 @@ func isVMDK(m image) bool {
 		return true
 	}
 	b, err := m.bytes(0, int(min(m.size, 512)))
-	return err == nil && bytes.HasPrefix(b, []byte("# Disk DescriptorFile"))
+	return err == nil && IsDescriptor(b)
 }
+
+// IsDescriptor reports whether a file is the text of a VMDK image whose data is in other files.
+func IsDescriptor(head []byte) bool { return bytes.HasPrefix(head, []byte("# Disk DescriptorFile")) }
 
 // readVMDK accepts the two types that consist of a single file: monolithicSparse and
 // streamOptimized.

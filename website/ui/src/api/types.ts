@@ -1411,7 +1411,7 @@ export interface PlanVolume {
   volume_id?: string;
   size_gib?: number;
   type?: string;
-  /** the root disk; a new one gets the image */
+  /** the root disk; a new one gets the image, if any */
   boot?: boolean;
 }
 

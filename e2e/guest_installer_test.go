@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,22 +49,20 @@ func TestRootVolumeGetsASystemFromACD(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(files, "boot"), installerSector(), 0o600))
 	for name, flags := range map[string]string{"installer": "-b boot -no-emul-boot", "drivers": ""} {
 		iso := filepath.Join(t.TempDir(), "cd.iso")
-		out, err := exec.Command("xorriso", strings.Fields("-as mkisofs "+flags+" -o "+iso+" "+files)...).CombinedOutput()
+		args := append(strings.Fields("-as mkisofs "+flags), "-o", iso, files)
+		out, err := exec.Command("xorriso", args...).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		f.cli("image", "create", name, iso)
 	}
-	boots := func(want ...string) {
-		t.Helper()
-		require.Eventually(t, func() bool {
-			log, _ := f.tryCLI("instance", "console", "pet")
-			return slices.Equal(want, slices.DeleteFunc(strings.Fields(log), func(word string) bool {
-				return word != "CD" && word != "disk"
-			}))
-		}, 3*time.Minute, time.Second)
-	}
 	f.line("flavor create -vcpus 1 -memory 128 -disk 1 small")
 	f.line("instance run -flavor small -network none -root-volume 1 -cdrom installer -cdrom drivers pet")
-	boots("CD", "disk")
+	eventually(t, time.Minute, "the installer has run once, and then the system", func() error {
+		log, err := f.tryCLI("instance", "console", "pet")
+		if err == nil && (strings.Count(log, "from the CD") != 1 || !strings.Contains(log, "from the disk")) {
+			err = fmt.Errorf("the console has %q", log)
+		}
+		return err
+	})
 
 	// The manual's steps to take a CD out.
 	f.line("instance stop pet")

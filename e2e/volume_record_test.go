@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ func TestBackupRecordsOutliveARestore(t *testing.T) {
 		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" }, clientFile: func(int) string { return "" }})
 	first, last := g.servers[0], g.servers[2]
 	available := func(n string) {
-		g.await(first, `test $(kilonova api GET '/volume/v3/backups/detail' | grep -o '"available"' | wc -l) = `+n)
+		g.await(first, `list=$(openstack volume backup list -f value); test $(grep -cw available <<<"$list") = `+n)
 	}
 	g.await(first, "test $(kilonova operator root-key status | grep -c ' 1-') = 3")
 	g.run(first, `openstack volume type create --encryption-provider luks --encryption-control-location front-end secret
@@ -46,6 +48,9 @@ func TestBackupRecordsOutliveARestore(t *testing.T) {
 	g.run(last, "for name in monday tuesday; do openstack volume backup record import $(cat $name); done")
 	available("2")
 	g.awaitRegistrations(2)
-	g.await(first, "openstack --os-volume-api-version 3.47 volume create --backup tuesday back")
+	id := strings.TrimSpace(g.run(first, "openstack volume backup show -f value -c id tuesday"))
+	_, err := g.cloud.send(http.MethodPost, volumeURL(g.cloud)+"backups/"+id+"/restore",
+		`{"restore": {"name": "back"}}`)
+	require.NoError(t, err)
 	g.awaitCLI("available", "{{.status}}", "volume", "status", "back")
 }

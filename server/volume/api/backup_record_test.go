@@ -63,8 +63,8 @@ func (c *recordCloud) backUp(name string, incremental bool) {
 		require.NoError(c.t, err)
 		sums, err := w.Commit()
 		require.NoError(c.t, err)
-		_, err = images.ImageFinish.Propose(c.t.Context(), c.core, &images.ImageFinishRequest{ID: id, DiskFormat: format,
-			Size: sums.Size, VirtualSize: 1 << 30, SHA512: sums.SHA512, MD5: sums.MD5})
+		_, err = images.ImageFinish.Propose(c.t.Context(), c.core, &images.ImageFinishRequest{ID: id,
+			DiskFormat: format, Size: sums.Size, VirtualSize: 1 << 30, SHA512: sums.SHA512, MD5: sums.MD5})
 		require.NoError(c.t, err)
 	}
 	require.NoError(c.t, c.hosts.Report(v.Engine, &volumes.ReportRequest{
@@ -214,7 +214,8 @@ admin POST /backups/import_record {"backup-record":{"backup_service":"$service"}
 	record, sealed := c.vars["full_record"], *outer.ServiceMetadata
 	for cause, texts := range map[string][]string{
 		"incomplete.or.damaged": {"", "%", record[:len(record)-8], "W10="},
-		"service_metadata.is.damaged": {"e30=", "bnVsbA==", c.edited("full", "service_metadata", sealed[:len(sealed)-4]),
+		"service_metadata.is.damaged": {"e30=", "bnVsbA==",
+			c.edited("full", "service_metadata", sealed[:len(sealed)-4]),
 			c.edited("full", "service_metadata", sealed[:40]+"AAAAAAAA"+sealed[48:])},
 		"was.changed": {c.edited("full", "size", 0), c.edited("full", "volume_id", unknownID),
 			c.edited("full", "parent_id", unknownID)},

@@ -42,7 +42,7 @@ func CheckUpload(r io.ReaderAt, size int64, diskFormat, containerFormat string) 
 	}
 	what, remedy := NoDisk(head)
 	return 0, structs.Errorf(structs.KindInvalid, "The image data is %s, and would not boot as %s: %s. To store it "+
-		"as it is, set container_format to compressed.", what, diskFormat, remedy)
+		"as it is, set container_format to compressed or ova.", what, diskFormat, remedy)
 }
 
 // IsBootFile reports whether a disk format is that of a kernel or a ramdisk, which a guest unpacks itself.

@@ -58,7 +58,7 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passp
 
 // bodyType returns the media type of the request bodies for a path.
 func bodyType(path string) string {
-	if path == snapshotPath {
+	if path == snapshotPath || isChunkPath(path) {
 		return "application/octet-stream"
 	}
 	return "application/json"

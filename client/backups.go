@@ -14,6 +14,21 @@ import (
 // targetTimeout limits a call about a backup, which waits for the target.
 const targetTimeout = 5 * time.Minute
 
+// diskSession serves Client.DiskSession.
+func (c *Client) diskSession(ctx context.Context, req *backups.SessionRequest) (*backups.SessionReply, error) {
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
+	}
+	h.mu.Lock()
+	mover := h.mover
+	h.mu.Unlock()
+	if mover == nil {
+		return nil, structs.Errorf(structs.KindUnavailable, "the host has no driver yet")
+	}
+	return mover.Serve(ctx, req)
+}
+
 // backupServers implements backup.Servers.
 type backupServers struct {
 	h *Host

@@ -32,6 +32,7 @@ type Host struct {
 	stop    context.CancelFunc
 	driver  driver.Driver
 	runner  *runner.Runner
+	mover   *backup.Mover
 	lease   *hostLease
 	volumes *volume.Agent
 	// At most one of network and switches is set.
@@ -114,6 +115,7 @@ func (h *Host) setDriver(d driver.Driver) {
 	r := runner.New(cfg)
 	h.mu.Lock()
 	h.driver, h.runner = d, r
+	h.mover = cfg.Backups
 	h.mu.Unlock()
 }
 

@@ -31,6 +31,8 @@ type Mover struct {
 	driver  driver.Driver
 	servers Servers
 	saving  chan struct{} // has an element while a backup runs, because two would share the scratch disk
+
+	sessions sync.Map // of exports and imports, by operation id
 }
 
 // NewMover returns the mover for a host's driver.

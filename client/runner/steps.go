@@ -79,6 +79,8 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepSave:        stepSave,
 	instances.StepCheckBackup: stepCheckBackup,
 	instances.StepFill:        stepFill,
+	instances.StepOffer:       stepOffer,
+	instances.StepReceive:     stepReceive,
 
 	instances.StepPlug:   stepPlug,
 	instances.StepUnplug: stepUnplug,
@@ -111,6 +113,7 @@ var stepFuncs = map[instances.StepName]stepFunc{
 var readsDisks = map[instances.StepName]bool{
 	instances.StepStart: true, instances.StepReboot: true, instances.StepResume: true, instances.StepSnapshot: true,
 	instances.StepExport: true, instances.StepSave: true, instances.StepCheckBackup: true, instances.StepFill: true,
+	instances.StepOffer: true, instances.StepReceive: true,
 }
 
 // runsGuest are the steps that start a guest or give it an interface. The interfaces must be

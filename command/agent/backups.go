@@ -23,6 +23,9 @@ func (a *agent) keepBackups(cfg *cluster.Config) {
 		case <-ctx.Done():
 		}
 	}))
+	cfg.Duties = append(cfg.Duties, backgroundDuty("idle-imports", func(ctx context.Context, l cluster.Lead) {
+		backup.KeepImports(ctx, l)
+	}))
 }
 
 // newBackups creates the service. It does not reach the targets, because a server must start without them.
@@ -45,7 +48,7 @@ func (a *agent) newBackups() error {
 		targets.Own = append(targets.Own, t)
 	}
 	o := backup.Options{Targets: targets, ServerID: a.server.ID(), Rate: int64(conf.BandwidthMiB) << 20,
-		Logger: a.logger.Named("backups")}
+		Hosts: a.server, Logger: a.logger.Named("backups")}
 	if conf.QuotaGiB >= 0 {
 		o.Quota = new(int64(conf.QuotaGiB) << 30)
 	}

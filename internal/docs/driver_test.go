@@ -43,6 +43,7 @@ var stepMethods = map[instances.StepName][]string{
 	instances.StepExtend: {"ExtendVolume"}, instances.StepSwap: {"SwapVolume"}, instances.StepUnswap: {"SwapVolume"},
 	instances.StepFreeze: {"Quiesce"}, instances.StepThaw: {"Unquiesce"},
 	instances.StepSave: {"OpenDisks"}, instances.StepCheckBackup: {"OpenDisks"}, instances.StepFill: {"OpenDisks"},
+	instances.StepOffer: {"OpenDisks"}, instances.StepReceive: {"OpenDisks"},
 	instances.StepHalt: {"AbortMigration"}, instances.StepRollback: {"RollbackMigration"},
 }
 

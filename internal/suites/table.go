@@ -108,9 +108,9 @@ var table = []suite{
 	},
 	{
 		name: "backups", estimate: 5 * time.Minute,
-		own:   "server/backup client/backup drivers/libvirt/open_disks.go drivers/libvirt/scratch.go",
+		own:   "server/backup client/backup command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go",
 		setup: []string{build},
-		steps: []step{{name: "e2e", command: e2e, tests: "^TestBackupOfARealGuest"}},
+		steps: []step{{name: "e2e", command: e2e, tests: "^Test(Backup|Import)OfARealGuest"}},
 	},
 	{
 		name: "regions", estimate: 3 * time.Minute,

@@ -17,17 +17,26 @@ import (
 // Export calls use with a raw node that has the content of an image. A confined qemu-nbd parses the
 // image meanwhile, so the program that reads the node can have keys and write disks.
 func Export(ctx context.Context, path, format string, use func(Node) error) error {
+	return ExportPart(ctx, path, format, 0, 0, func(socket string) error {
+		return use(Node{"driver": "raw", "file": Node{"driver": "nbd", "server": Node{"type": "unix", "path": socket}}})
+	})
+}
+
+// ExportPart is Export for an image in size bytes at an offset of a file, such as a member of a tar archive. use
+// gets the socket of the NBD server. size is a multiple of 512; 0 is the whole file.
+func ExportPart(ctx context.Context, path, format string, offset, size int64, use func(socket string) error) error {
 	return serve(ctx, func(c *Cmd) error {
 		file, err := c.Input(path)
+		if size > 0 {
+			file = Node{"driver": "raw", "offset": offset, "size": size, "file": file}
+		}
 		image := Node{"driver": format, "file": file}
 		if format == "qcow2" {
 			image["backing"] = nil
 		}
 		c.Args = append(c.Args, "--read-only", Name(image))
 		return err
-	}, func(socket string) error {
-		return use(Node{"driver": "raw", "file": Node{"driver": "nbd", "server": Node{"type": "unix", "path": socket}}})
-	})
+	}, use)
 }
 
 // Share calls use with the socket of an NBD server for a disk, in a new directory. The server keeps the

@@ -19,14 +19,17 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// copier describes a new instance that is like the one in a backup. It looks for flavors and security groups by
-// id and then by name, because the backup may be of another cloud.
+// copier describes a new instance that is like the one in a manifest. It looks for flavors and security groups
+// by id and then by name, because the manifest may be of another cloud.
 type copier struct {
 	computing *compute.Service
 	caller    policy.Caller
 	rd        state.Reader
 	manifest  *target.Manifest
 	req       *api.BackupRestoreRequest
+	// imported is the fingerprint of an import, and "" for a backup.
+	imported string
+	dryRun   bool
 
 	spec  compute.CreateSpec
 	from  compute.FromBackup
@@ -51,7 +54,8 @@ func (c *copier) create(ctx context.Context) (*api.BackupRestore, error) {
 		c.spec.KeyName, c.spec.PublicKey = old.KeyName, old.PublicKeys[0]
 	}
 	c.from = compute.FromBackup{ID: structs.InstanceBackupID(m.ID), Stopped: c.req.Stopped, Key: m.TPMKey,
-		ImageProperties: old.ImageProperties, MachineType: old.MachineType, PublicKeys: old.PublicKeys}
+		ImageProperties: old.ImageProperties, MachineType: old.MachineType, PublicKeys: old.PublicKeys,
+		Import: c.imported, DryRun: c.dryRun}
 	if instances.BootImagesOf(old.ImageProperties).Kernel != "" {
 		c.note("The old guest booted a kernel from an image. The new one needs a boot loader on its disk.")
 	}
@@ -105,8 +109,30 @@ func (c *copier) chooseFlavor() error {
 			}
 		}
 	}
+	if c.imported != "" {
+		return c.chooseSmallestFlavor()
+	}
 	return invalid("the project has no flavor %q with %d vCPUs and %d MiB (want another flavor)", old.Name, old.VCPUs,
 		old.MemoryMiB)
+}
+
+// chooseSmallestFlavor takes the flavor with the least memory, and then the fewest vCPUs, that is large enough.
+// Of two such flavors it prefers the one that asks less of a host.
+func (c *copier) chooseSmallestFlavor() error {
+	old := &c.manifest.Instance.Flavor
+	fitting := slices.Collect(state.Where(instances.Flavors(c.rd), func(f *instances.Flavor) bool {
+		return compute.SeesFlavor(c.caller, f) && f.VCPUs >= old.VCPUs && f.MemoryMiB >= old.MemoryMiB
+	}))
+	if len(fitting) == 0 {
+		return invalid("the project has no flavor with at least %d vCPUs and %d MiB (want a smaller one, as with "+
+			"-flavor)", old.VCPUs, old.MemoryMiB)
+	}
+	smallest := slices.MinFunc(fitting, func(a, b *instances.Flavor) int {
+		return cmp.Or(cmp.Compare(a.MemoryMiB, b.MemoryMiB), cmp.Compare(a.VCPUs, b.VCPUs),
+			cmp.Compare(len(a.ExtraSpecs), len(b.ExtraSpecs)), cmp.Compare(a.Name, b.Name))
+	})
+	c.spec.FlavorID = string(smallest.ID)
+	return nil
 }
 
 func (c *copier) addVolumes() error {
@@ -181,7 +207,7 @@ func (c *copier) addPorts(ctx context.Context) error {
 		c.addPort(p, structs.NetworkID(id))
 	}
 	for _, old := range slices.Sorted(maps.Keys(unused)) {
-		return invalid("the backup has no interface on a network %.80q", old)
+		return invalid("the machine has no interface on a network %.80q", old)
 	}
 	return nil
 }
@@ -200,7 +226,11 @@ func (c *copier) addPort(p target.Port, id structs.NetworkID) {
 	if n == nil {
 		c.note("The external Network service chooses the addresses and security groups on network %s.", id)
 	} else {
-		request.Addresses, port.MAC = c.addresses(p, n)
+		request.Addresses = c.addresses(p, n)
+		port.MAC = c.mac(p, n, request.Addresses != nil)
+		request.Addresses = slices.DeleteFunc(request.Addresses, func(ip networks.FixedIP) bool {
+			return networks.GetSubnet(c.rd, ip.SubnetID).Automatic() // the address follows from the MAC address
+		})
 		request.SecurityGroups = c.securityGroups(p, n)
 		port.NoGroups = len(request.SecurityGroups) == 0
 	}
@@ -209,25 +239,34 @@ func (c *copier) addPort(p target.Port, id structs.NetworkID) {
 }
 
 // addresses returns the old addresses of a port if all are free, and the caller may choose them.
-func (c *copier) addresses(p target.Port, n *networks.Network) (ips []networks.FixedIP, mac string) {
+func (c *copier) addresses(p target.Port, n *networks.Network) (ips []networks.FixedIP) {
 	for _, ip := range p.FixedIPs {
 		subnet := c.freeIn(n, ip)
-		if subnet == nil || (n.ProjectID != c.caller.ProjectID && !c.caller.IsAdmin()) {
+		if subnet == nil || !c.computing.MayChoose(c.rd, c.caller, "fixed_ips:ip_address", n.ID) {
 			c.note("The interface on %q has new addresses, because %s is in use or cannot be chosen.", n.Name,
 				ip.Address)
-			return nil, ""
+			return nil
 		}
-		if !subnet.Automatic() { // otherwise the address follows from the MAC address
-			ips = append(ips, networks.FixedIP{SubnetID: subnet.ID, Address: ip.Address})
-		}
+		ips = append(ips, networks.FixedIP{SubnetID: subnet.ID, Address: ip.Address})
 	}
+	return ips
+}
+
+// mac returns the old MAC address of a port if it is free and the caller may choose it, or else "". A restored
+// port gets it only with its old addresses, because it is otherwise a copy beside the original.
+func (c *copier) mac(p target.Port, n *networks.Network, hasOldAddresses bool) string {
+	if p.MAC == "" || (c.imported == "" && !hasOldAddresses) {
+		return ""
+	}
+	free := !slices.ContainsFunc(c.from.Ports, func(other compute.RestoredPort) bool { return other.MAC == p.MAC })
 	for range networks.PortsWithMAC(c.rd, p.MAC) {
-		return ips, ""
+		free = false
 	}
-	if len(p.FixedIPs) == 0 {
-		return nil, ""
+	if free && c.computing.MayChoose(c.rd, c.caller, "mac_address", n.ID) {
+		return p.MAC
 	}
-	return ips, p.MAC
+	c.note("The interface on %q has a new MAC address, because %s is in use or cannot be chosen.", n.Name, p.MAC)
+	return ""
 }
 
 // freeIn returns the subnet of a network in which an address is free, or nil.

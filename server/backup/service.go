@@ -33,6 +33,7 @@ var (
 // Options configure the service.
 type Options struct {
 	Targets *Targets
+	Hosts   Hosts
 	// ServerID names this server.
 	ServerID structs.ServerID
 	// Rate limits the bytes that a backup sends in a second; 0 is no limit.

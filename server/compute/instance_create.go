@@ -107,6 +107,9 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	if err := spec.backup.apply(rd, model); err != nil {
 		return nil, err
 	}
+	if spec.backup != nil && spec.backup.DryRun {
+		return nil, checkRoom(rd, model)
+	}
 	ids, err := s.createAll(ctx, caller, rd, model, spec.MinCount, spec.MaxCount)
 	if err != nil {
 		return nil, err

@@ -5,15 +5,20 @@ import (
 	"maps"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
-// FromBackup has what an instance gets from a backup, and what a CreateSpec cannot say.
+// FromBackup has what an instance gets from a backup or import, and what a CreateSpec cannot say.
 type FromBackup struct {
 	ID structs.InstanceBackupID
+	// Import replaces ID if a user sends the disks. See instances.Restore.
+	Import string
+	// DryRun checks the request and creates nothing.
+	DryRun bool
 	// Stopped leaves the guest off after the restore.
 	Stopped         bool
 	ImageProperties map[string]string
@@ -39,15 +44,37 @@ type RestoredPort struct {
 }
 
 // CreateFromBackup creates an instance whose devices are blank volumes, in the order of the backup's disks. Its
-// guest does not start before its host has filled them. The caller must be entitled to the backup.
+// guest does not start before its host has filled them. The caller must be entitled to the backup. The id of a
+// dry run is "".
 func (s *Service) CreateFromBackup(ctx context.Context, caller policy.Caller, spec CreateSpec,
 	from *FromBackup) (structs.InstanceID, error) {
 	spec.backup = from
 	created, err := s.Create(ctx, caller, spec)
-	if err != nil {
+	if err != nil || from.DryRun {
 		return "", err
 	}
 	return created.IDs[0], nil
+}
+
+// checkRoom stands in for the state's check of the quotas in a dry run.
+func checkRoom(rd state.Reader, model *template) error {
+	if instances.QuotaAllows(rd, model.Instance, 1) == 0 {
+		return structs.Errorf(structs.KindQuota, "The quota has no room for an instance with %d vCPUs and %d MiB.",
+			model.Flavor.VCPUs, model.Flavor.MemoryMiB)
+	}
+	return nil
+}
+
+// MayChoose reports whether the Network service's policy lets the caller set an attribute of a new port on a
+// network of this cluster, such as mac_address.
+func (s *Service) MayChoose(rd state.Reader, caller policy.Caller, attribute string, id structs.NetworkID) bool {
+	own := s.OwnNetworks()
+	if own == nil {
+		return false
+	}
+	port := &networks.Port{NetworkID: id}
+	port.ProjectID = caller.ProjectID
+	return caller.Can(own.Ports.AttributeRule("create", attribute), own.Ports.Target(rd, port))
 }
 
 // apply completes the template of a restored instance. b may be nil.
@@ -90,7 +117,7 @@ func (b *FromBackup) addTo(req *instances.InstanceCreateRequest) {
 		return
 	}
 	args := &req.Operations[0].Args
-	args.Restore, args.StayOff = &instances.Restore{BackupID: b.ID}, b.Stopped
+	args.Restore, args.StayOff = &instances.Restore{BackupID: b.ID, Import: b.Import}, b.Stopped
 	if b.Key != nil {
 		req.Keys = [][]byte{b.Key}
 	}

@@ -55,7 +55,7 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 		if !admin && o.ErrorKind == structs.KindNoCapacity { // the scheduler's examples name hosts
 			v.Error = "No valid host was found."
 		}
-		if !admin && (o.Kind == instances.OpSaveBackup || o.Kind == instances.OpRestoreBackup) {
+		if !admin && o.Kind.OpensDisks() {
 			v.Error = commands.TransferCause(o)
 		}
 	}

@@ -41,7 +41,7 @@ type Options struct {
 	Compute *compute.Service
 	// Jobs answers the routes that change jobs.
 	Jobs *job.Service
-	// Backups answers the routes of backups and their policies.
+	// Backups answers the routes of backups, their policies, imports and exports.
 	Backups *backup.Service
 	// Images copies images from other regions; nil with an external Glance.
 	Images *image.Service
@@ -95,7 +95,8 @@ func Services(o Options) []*httpapi.Service {
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
-		s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes()))
+		s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
+		s.importRoutes(), s.exportRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

@@ -53,9 +53,9 @@ var BackupDelete = fsm.RegisterOnce(983, "backup-delete",
 		return fsm.None{}, backups.Discard(tx, r.ID, r.Forget)
 	}).Since(fsm.FormatOwners)
 
-// checkBackupWork refuses a backup or restore that could not work, and accepts all other operations.
+// checkBackupWork refuses a backup, restore, export or import that could not work, and accepts all other operations.
 func checkBackupWork(tx *state.Txn, ins *instances.Instance, op *instances.Operation) error {
-	if op.Kind != instances.OpSaveBackup && op.Kind != instances.OpRestoreBackup {
+	if !op.Kind.OpensDisks() {
 		return nil
 	}
 	refuse := func(why string) error {
@@ -78,15 +78,20 @@ func checkBackupWork(tx *state.Txn, ins *instances.Instance, op *instances.Opera
 
 // restoreToNew makes the build of an instance restore a backup to its volumes, which are in the backup's order.
 func restoreToNew(tx *state.Txn, ins *instances.Instance, op *instances.Operation, disks []volumes.DiskSpec) error {
-	restore := &instances.Restore{BackupID: op.Args.Restore.BackupID}
+	restore := &instances.Restore{BackupID: op.Args.Restore.BackupID, Import: op.Args.Restore.Import}
 	for _, d := range disks {
 		restore.Disks = append(restore.Disks, string(volumes.GetAttachment(tx, d.AttachmentID).VolumeID))
 	}
 	ins, op = ins.Copy(), op.Copy()
 	op.Args.Restore = restore
+	instances.PutOperation(tx, op)
+	if restore.Import != "" {
+		ins.Incomplete = restore
+		instances.PutInstance(tx, ins)
+		return nil
+	}
 	markIncomplete(tx, ins, restore)
 	instances.PutInstance(tx, ins)
-	instances.PutOperation(tx, op)
 	return backups.CheckRestorable(tx, restore.BackupID)
 }
 

@@ -118,7 +118,7 @@ func (w *world) start(id structs.InstanceID, k instances.OperationKind) (structs
 	if k == instances.OpResize {
 		op.Args.NewFlavor, op.Args.SameHost = &larger, w.sameHost
 	}
-	if k == instances.OpSaveBackup || k == instances.OpRestoreBackup {
+	if k.OpensDisks() {
 		w.upgradeHostOf(id)
 	}
 	if k == instances.OpRestoreBackup {

@@ -51,6 +51,10 @@ func (t *Table) checkComplete(ins *instances.Instance) error {
 	if ins.Incomplete == nil || t.Allow.Incomplete {
 		return nil
 	}
+	if ins.Importing() {
+		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: its import has not finished. Repeat "+
+			"`kilonova instance import` without -stage.", t.Action, ins.ID)
+	}
 	return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: its disks have only a part of backup %s. "+
 		"Complete it with `kilonova backup restore -in-place -instance %[2]s %[3]s`.", t.Action, ins.ID,
 		ins.Incomplete.BackupID)

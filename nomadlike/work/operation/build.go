@@ -27,8 +27,11 @@ var buildTables = []Table{
 			}
 		},
 		Then: func(op *instances.Operation) instances.OperationKind {
-			if op.Args.Restore == nil {
+			switch {
+			case op.Args.Restore == nil:
 				return ""
+			case op.Args.Restore.Import != "":
+				return instances.OpImportDisks
 			}
 			return instances.OpRestoreBackup
 		},

@@ -32,6 +32,8 @@ var interruptible = map[instances.OperationKind][]instances.StepName{
 
 	instances.OpSaveBackup:    {instances.StepSave},
 	instances.OpRestoreBackup: {instances.StepCheckBackup, instances.StepFill},
+	instances.OpExportDisks:   {instances.StepOffer},
+	instances.OpImportDisks:   {instances.StepReceive},
 
 	// Not poweroff: the guest would finish its shutdown after the undo. Not boot: the guest may have
 	// written to the disk that the undo removes.

@@ -227,7 +227,7 @@ var undoSteps = map[instances.StepName]Step{
 
 // all has every table, in the order of Kinds.
 var all = slices.Concat(buildTables, powerTables, guestTables, imageTables, shelveTables, migrateTables,
-	deviceTables, backupTables)
+	deviceTables, backupTables, sessionTables)
 
 // tables has every table by kind.
 var tables = func() map[instances.OperationKind]*Table {

@@ -38,6 +38,8 @@ var allowed = map[instances.OperationKind]struct{ vm, tasks string }{
 
 	instances.OpSaveBackup:    {"active stopped paused suspended", ""},
 	instances.OpRestoreBackup: {"stopped", ""},
+	instances.OpExportDisks:   {"active stopped paused suspended", ""},
+	instances.OpImportDisks:   {"stopped", ""},
 
 	instances.OpShelve:        {"active stopped paused suspended", ""},
 	instances.OpShelveOffload: {"shelved", ""},

@@ -1,4 +1,4 @@
-// Package extract turns a backup into files that plain libvirt boots. It needs no cluster.
+// Package extract turns a backup or an export into files that plain libvirt boots. It needs no cluster.
 package extract
 
 import (
@@ -51,10 +51,29 @@ type Options struct {
 	Progress func(done, total int64, converting string)
 }
 
-// extraction is one call of Write.
+// Source has the data of a manifest's chunks.
+type Source interface {
+	// Chunk returns a chunk of a disk, whose sum it has verified. It is called concurrently.
+	Chunk(ctx context.Context, disk int, c target.Chunk) ([]byte, error)
+	// Confirm is called after the last chunk. Its error discards all files.
+	Confirm(ctx context.Context) error
+}
+
+// folderSource is the Source of a backup.
+type folderSource struct{ *target.Folder }
+
+// Chunk implements Source.
+func (f folderSource) Chunk(ctx context.Context, _ int, c target.Chunk) ([]byte, error) {
+	return f.Get(ctx, c.Sum)
+}
+
+// Confirm implements Source.
+func (folderSource) Confirm(context.Context) error { return nil }
+
+// extraction is one call of WriteFrom.
 type extraction struct {
 	Options
-	folder   *target.Folder
+	source   Source
 	manifest *target.Manifest
 	qemuImg  string
 	total    int64
@@ -67,13 +86,34 @@ type extraction struct {
 // 0600, and returns their paths. After an error it removes what it has written. It needs qemu-img,
 // and room for a second copy of the largest disk's data.
 func Write(ctx context.Context, t *target.Target, m *target.Manifest, o Options) (paths []string, err error) {
+	return WriteFrom(ctx, folderSource{t.Folder(m.Instance.ID)}, m, o)
+}
+
+// Check returns the error that Write has for a directory before it reads any data.
+func Check(dir string) error {
 	program, advice := qemuimg.Find()
 	if _, err := exec.LookPath(program); err != nil {
-		return nil, fmt.Errorf("qemu-img is missing (install it: %s)", advice)
+		return fmt.Errorf("qemu-img is missing (install it: %s)", advice)
 	}
-	if o.Dir == "" {
-		return nil, errors.New("the name of the directory is empty")
+	if dir == "" {
+		return errors.New("the name of the directory is empty")
 	}
+	entries, err := os.ReadDir(dir)
+	if len(entries) > 0 {
+		return fmt.Errorf("%s is not empty (want an empty or a new directory)", dir)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// WriteFrom is Write for chunks from any source.
+func WriteFrom(ctx context.Context, source Source, m *target.Manifest, o Options) (paths []string, err error) {
+	if err := Check(o.Dir); err != nil {
+		return nil, err
+	}
+	program, _ := qemuimg.Find()
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return nil, err
 	}
@@ -81,7 +121,7 @@ func Write(ctx context.Context, t *target.Target, m *target.Manifest, o Options)
 	if err != nil {
 		return nil, err
 	}
-	x := &extraction{Options: o, folder: t.Folder(m.Instance.ID), manifest: m, qemuImg: program}
+	x := &extraction{Options: o, source: source, manifest: m, qemuImg: program}
 	_, x.total = m.Size()
 	names, err := x.stage(ctx)
 	for _, name := range names {
@@ -104,16 +144,13 @@ func Write(ctx context.Context, t *target.Target, m *target.Manifest, o Options)
 
 // prepare creates the staging folder, which also keeps a second extraction out of dir.
 func prepare(dir string) (created bool, err error) {
-	entries, err := os.ReadDir(dir)
+	_, err = os.Stat(dir)
 	created = errors.Is(err, fs.ErrNotExist)
 	if created {
 		err = os.MkdirAll(dir, 0o711) // libvirt gives the files to QEMU's user, who must reach them
 	}
 	if err != nil {
 		return false, err
-	}
-	if len(entries) > 0 {
-		return false, fmt.Errorf("%s is not empty (want an empty or a new directory)", dir)
 	}
 	return created, os.Mkdir(filepath.Join(dir, stagingFolder), 0o700)
 }
@@ -139,7 +176,7 @@ func (x *extraction) stage(ctx context.Context) (names []string, err error) {
 	}
 	files[DomainFile] = []byte(domain + "\n")
 	for n := range m.Disks {
-		if err := x.writeDisk(ctx, &m.Disks[n], diskFile(n)); err != nil {
+		if err := x.writeDisk(ctx, n); err != nil {
 			return nil, fmt.Errorf("%s: %w", diskFile(n), err)
 		}
 		names = append(names, diskFile(n))
@@ -153,7 +190,10 @@ func (x *extraction) stage(ctx context.Context) (names []string, err error) {
 		}
 		names = append(names, name)
 	}
-	return names, ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return names, x.source.Confirm(ctx)
 }
 
 // maxVariables is the size in bytes of the largest file of UEFI variables, that of aarch64.
@@ -193,14 +233,15 @@ func describe(m *target.Manifest) ([]byte, error) {
 }
 
 // writeDisk fills a sparse raw file, and converts it.
-func (x *extraction) writeDisk(ctx context.Context, d *target.Disk, name string) error {
+func (x *extraction) writeDisk(ctx context.Context, n int) error {
+	d, name := &x.manifest.Disks[n], diskFile(n)
 	raw, err := os.OpenFile(x.staged("disk.raw"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	defer os.Remove(raw.Name())
 	if err = raw.Truncate(d.Size); err == nil {
-		err = x.copyChunks(ctx, d, raw)
+		err = x.copyChunks(ctx, n, raw)
 	}
 	if err := errors.Join(err, raw.Close()); err != nil {
 		return err
@@ -217,7 +258,8 @@ func (x *extraction) writeDisk(ctx context.Context, d *target.Disk, name string)
 	return os.Chmod(x.staged(name), 0o600)
 }
 
-func (x *extraction) copyChunks(ctx context.Context, d *target.Disk, raw *os.File) error {
+func (x *extraction) copyChunks(ctx context.Context, n int, raw *os.File) error {
+	d := &x.manifest.Disks[n]
 	group, running := errgroup.WithContext(ctx)
 	group.SetLimit(parallelChunks)
 	for _, c := range d.Chunks {
@@ -225,7 +267,7 @@ func (x *extraction) copyChunks(ctx context.Context, d *target.Disk, raw *os.Fil
 			break
 		}
 		group.Go(func() error {
-			data, err := x.folder.Get(running, c.Sum)
+			data, err := x.source.Chunk(running, n, c)
 			if err != nil {
 				return err
 			}

@@ -108,7 +108,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	store, err := target.New(target.Options{Name: "store", Dir: t.TempDir(), Passphrase: []byte("passphrase")})
 	require.NoError(t, err)
 	c.backups = backup.New(c.core, backup.Options{Targets: &backup.Targets{Own: []*target.Target{store},
-		Default: store.Name()}})
+		Default: store.Name()}, Hosts: closedDisks{}})
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
 		Volume:  storage,
 		Regions: regions, BootstrapSecret: "bootstrap",
@@ -205,6 +205,8 @@ func (c *cloud) run(section, side string) {
 		switch l.fields[0] {
 		case "hold":
 			c.core.Hold = func(*instances.Operation) bool { return true }
+		case "hold-disks":
+			c.core.Hold = func(op *instances.Operation) bool { return op.Kind.OpensDisks() }
 		case "commit":
 			c.commitBackups()
 		case "fence":
@@ -225,6 +227,13 @@ func (c *cloud) run(section, side string) {
 			}
 		}
 	}
+}
+
+// closedDisks plays hosts that accept every request of an import or export, and have no data.
+type closedDisks struct{}
+
+func (closedDisks) DiskSession(context.Context, *backups.SessionRequest) (*backups.SessionReply, error) {
+	return &backups.SessionReply{}, nil
 }
 
 // commitBackups plays the hosts of the backups that are held.

@@ -12,10 +12,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/client/backup"
 	"github.com/kilonova-cloud/kilonova/command/vmsource"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
 
@@ -50,6 +52,7 @@ func (s *importSender) run(ctx context.Context, id string) (api.Import, error) {
 		case round == importRounds:
 			return i, fmt.Errorf("the host keeps closing the disks: %s", cmp.Or(i.Error, fmt.Sprint(failure)))
 		case i.Status == "paused":
+			wait.Sleep(ctx, time.Duration(round)*time.Second) // a driver may be restarting
 			err = retry(ctx, func() error {
 				_, err := s.client.BeginImport(ctx, s.req)
 				return err

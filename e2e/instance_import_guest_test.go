@@ -3,8 +3,10 @@
 package e2e
 
 import (
+	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -12,8 +14,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// requireVariablesSurvive imports the first disk of an export with UEFI variables, and exports them again.
+func (r *volumeSite) requireVariablesSurvive(dir string) {
+	const variables = "/usr/share/OVMF/OVMF_VARS_4M.ms.fd"
+	path := filepath.Join(dir, "uefi.xml")
+	require.NoError(r.t, os.WriteFile(path, []byte(`<domain><name>uefi</name><memory unit='M'>128</memory>
+		<os firmware='efi'><type machine='q35'>hvm</type><nvram>`+variables+`</nvram></os><devices>
+		<disk type='file'><driver type='qcow2'/><source file='disk0.qcow2'/><target dev='sda' bus='sata'/></disk>
+		</devices></domain>`), 0o600))
+	r.transfer("instance import " + path)
+	out, err := exec.Command("cmp", variables, filepath.Join(r.exported("uefi"), "uefi-variables.fd")).CombinedOutput()
+	require.NoError(r.t, err, "%s", out)
+	r.line("instance delete uefi")
+}
+
 // TestImportOfARealGuest exports a guest that writes to its root disk and to an encrypted volume. It imports the
-// files, and a domain that plain libvirt runs on them.
+// files, a domain that plain libvirt runs on them, and the result as a server of OpenStack.
 func TestImportOfARealGuest(t *testing.T) {
 	t.Parallel()
 	r := newVolumeSite(t)
@@ -43,9 +59,10 @@ func TestImportOfARealGuest(t *testing.T) {
 	// The test's hosts have neither KVM nor libvirt's network "default".
 	domain, err := os.ReadFile(filepath.Join(dir, "domain.xml"))
 	require.NoError(t, err)
-	domain = regexp.MustCompile(`(?s)<(interface|graphics|uuid|cpu)\b.*?</(interface|graphics|uuid|cpu)>`).
-		ReplaceAll(domain, nil)
-	domain = regexp.MustCompile(`type="kvm"`).ReplaceAll(domain, []byte(`type="qemu"`))
+	for _, element := range []string{"interface", "graphics", "uuid", "cpu"} {
+		domain = regexp.MustCompile(`(?s)<`+element+`\b.*?</`+element+`>`).ReplaceAll(domain, nil)
+	}
+	domain = bytes.Replace(domain, []byte(`type="kvm"`), []byte(`type="qemu"`), 1)
 	dumped := filepath.Join(dir, "plain.xml")
 	require.NoError(t, os.WriteFile(dumped, domain, 0o600))
 	virsh := func(args ...string) {
@@ -64,10 +81,15 @@ func TestImportOfARealGuest(t *testing.T) {
 	virsh("destroy", residentName)
 	r.transfer("instance import" + source)
 	requireSameDisks(t, r.exported("plain"), disks...)
+	r.transfer("instance import -name twin openstack:test/plain",
+		"OS_CLIENT_CONFIG_FILE="+filepath.Join(r.servers[0].dir, "clouds.yaml"))
+	requireSameDisks(t, r.exported("twin"), disks...)
+	r.line("instance delete twin")
 	r.line("instance start plain")
 	waitBooted(r.s, "plain", "")
 
 	r.line("instance delete plain")
+	r.requireVariablesSurvive(dir)
 	r.os("volume delete data")
 	r.requireNothingLeft()
 }

@@ -168,7 +168,7 @@ func requireExportYields(f *fleet) {
 }
 
 func requireRoles(f *fleet, disk string) {
-	create := f.withPrograms("user create -project admin rita")
+	create := f.withPrograms("user create -password-stdin -project admin rita")
 	create.Stdin = strings.NewReader("a long password\n")
 	out, err := create.CombinedOutput()
 	require.NoError(f.t, err, "%s", out)
@@ -199,6 +199,10 @@ func TestImportFromOpenStack(t *testing.T) {
 	require.NotContains(t, f.line("network list"), "shop")
 
 	old.line("instance stop www")
+	// The image of a fake volume is no disk. TestImportOfARealGuest has real ones.
+	f.refuseTransfer("instance import openstack:test/www", "want the declared qcow2", clouds)
+	f.line("instance delete www")
+	old.line("volume detach data www")
 	f.transfer("instance import openstack:test/www", clouds)
 	f.line("instance start www")
 	for _, line := range []string{

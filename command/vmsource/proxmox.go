@@ -151,7 +151,7 @@ func (r *proxmoxReader) readSize() (err error) {
 	number := func(key, main string, otherwise int) int {
 		text := cmp.Or(r.options(key, main)[main], strconv.Itoa(otherwise))
 		n, invalid := strconv.ParseInt(text, 10, 32)
-		if invalid != nil || n < 1 {
+		if err == nil && (invalid != nil || n < 1) {
 			err = fmt.Errorf("invalid %s %.40q (want a positive number)", key, text)
 		}
 		return int(n)

@@ -214,7 +214,8 @@ func (s *Service) ServeImport(ctx context.Context, caller policy.Caller, id stru
 // stays, because its import may have finished in the history that was lost.
 func importExpiry(rd state.Reader, ins *instances.Instance) time.Time {
 	off := ins.Power != instances.PowerRunning && (ins.VM == instances.VMStopped || ins.VM == instances.VMError)
-	if !ins.Importing() || !off || ins.OperationID != "" || ins.Locked || ins.FromBackup(rd) {
+	protected := ins.Locked || ins.Lifecycle.Has(instances.NoDelete)
+	if !ins.Importing() || !off || ins.OperationID != "" || protected || ins.FromBackup(rd) {
 		return time.Time{}
 	}
 	return ins.UpdatedAt.Time().Add(importLifetime).UTC()
@@ -231,7 +232,7 @@ func KeepImports(ctx context.Context, l duty.Lead) {
 func DeleteIdleImports(ctx context.Context, p fsm.Proposer, rd state.Reader, now time.Time) (failures error) {
 	for ins := range instances.AllInstances(rd) {
 		expiry := importExpiry(rd, ins)
-		if expiry.IsZero() || now.Before(expiry) || ins.Lifecycle.Has(instances.NoDelete) {
+		if expiry.IsZero() || now.Before(expiry) {
 			continue
 		}
 		op := instances.Operation{ID: structs.OperationID(nomadlike.NewUUID()), InstanceID: ins.ID,

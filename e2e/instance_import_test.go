@@ -180,6 +180,25 @@ func requireRoles(f *fleet, disk string) {
 	f.refuseTransfer("instance import -flavor small "+disk, "kilonova:imports:create", rita...)
 }
 
+// TestImportFromVirtV2V takes minutes without KVM.
+func TestImportFromVirtV2V(t *testing.T) {
+	t.Parallel()
+	dir := shortDir(t)
+	for _, line := range []string{"testdata/v2v-guest.sh " + dir + "/old.raw",
+		"virt-v2v -i disk " + dir + "/old.raw -if raw -o local -os " + dir} {
+		words := strings.Fields(line)
+		cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
+		cmd.Env = append(os.Environ(), "LIBGUESTFS_BACKEND=direct")
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "it needs `scripts/deps/install long`: %s", out)
+	}
+	f := newImportFleet(t)
+	f.line("flavor create -vcpus 1 -memory 2048 -disk 1 converted")
+	f.line("network create -cidr 10.1.0.0/24 default")
+	require.Regexp(t, `(?s)converted.*1 GiB, virtio.*default.*q35`, f.transfer("instance import "+dir+"/old.xml"))
+	requireSameDisks(t, f.exported("old"), dir+"/old-sda")
+}
+
 func TestImportFromOpenStack(t *testing.T) {
 	t.Parallel()
 	old, f := newImportFleet(t), newImportFleet(t)
@@ -205,12 +224,9 @@ func TestImportFromOpenStack(t *testing.T) {
 	old.line("volume detach data www")
 	f.transfer("instance import openstack:test/www", clouds)
 	f.line("instance start www")
-	for _, line := range []string{
-		"port list -t {{range.}}{{.mac_address}}{{end}}",
-		"instance status -t {{.addresses}} www",
-	} {
-		require.Equal(t, old.line(line), f.line(line))
-	}
+	ports := []string{"port", "list", "-t", "{{range .}}{{if .instance}}{{.mac}} {{.addresses}}{{end}}{{end}}"}
+	require.Contains(t, f.cli(ports...), "10.7.0.")
+	require.Equal(t, old.cli(ports...), f.cli(ports...))
 	require.Regexp(t, `(?s)443.*5432|5432.*443`, f.line("security-group rules web"))
 	for _, list := range []string{"image list", "volume list", "volume snapshot list"} {
 		require.NotContains(t, old.line(list), "kilonova-import")

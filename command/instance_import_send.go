@@ -154,11 +154,16 @@ func (s *importSender) sendDisk(ctx context.Context, i api.Import, n int, d *vms
 			return backup.Walk(ctx, socket, size, s.line.bar(fmt.Sprintf("Disk %d:", n)), send)
 		})
 	}
-	// The source has zeros there.
-	for _, index := range slices.Sorted(maps.Keys(unmatched)) {
-		if err == nil {
-			err = write(ctx, index, nil)
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	// The source has zeros there. These are many on an encrypted volume, which reads as noise until it is written.
+	bar := s.line.bar(fmt.Sprintf("Disk %d: clearing", n))
+	for done, index := range slices.Sorted(maps.Keys(unmatched)) {
+		if err := write(ctx, index, nil); err != nil {
+			return err
+		}
+		bar(int64(done+1)*api.ChunkSize, int64(len(unmatched))*api.ChunkSize)
+	}
+	return nil
 }

@@ -158,7 +158,8 @@ func TestWhoMayExport(t *testing.T) {
 	e, err := c.BeginExport(c.ctx, alice, id)
 	require.NoError(t, err)
 	read := func(caller policy.Caller) error {
-		_, err := c.ServeExport(c.ctx, caller, structs.OperationID(e.ID), backups.SessionRequest{Verb: backups.VerbRead})
+		req := backups.SessionRequest{Verb: backups.VerbRead}
+		_, err := c.ServeExport(c.ctx, caller, structs.OperationID(e.ID), req)
 		return err
 	}
 	require.NoError(t, read(alice))

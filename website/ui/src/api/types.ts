@@ -277,6 +277,19 @@ export interface CertificateRequest {
   pem: string;
 }
 
+/** Chunk is the part of a disk that begins at the byte Index * ChunkSize. */
+export interface Chunk {
+  index: number;
+  sha256: string;
+}
+
+/** ChunkPage lists chunks by rising index. It leaves out those that have only zeros, so it may be empty. */
+export interface ChunkPage {
+  chunks: Chunk[];
+  /** the index from which to ask again; 0 after the last page */
+  next: number;
+}
+
 /** Error is an error response of the agent. */
 export interface Error {
   /** not found, conflict, invalid, forbidden, unavailable, ... */
@@ -411,6 +424,30 @@ export interface Event {
   deleted: boolean;
   /** an Instance, Operation, Host, ... */
   entity: unknown;
+}
+
+/** ExportRequest asks for the disks of an instance. */
+export interface ExportRequest {
+  instance_id: string;
+}
+
+/** Export is an opening of an instance's disks, as of one moment. */
+export interface Export {
+  /** also that of its operation */
+  id: string;
+  instance_id: string;
+  /** Status is opening, open, finished or failed. */
+  status: string;
+  error: string;
+  /** Session is set while the export is open. Another value means that the disks are of another moment. */
+  session: string;
+  /** Manifest comes with Session. It is in the format of backups, without chunks, user data and TPM state. */
+  manifest?: unknown;
+}
+
+/** ExportEnd ends an export. */
+export interface ExportEnd {
+  session: string;
 }
 
 /** GuestAgent is the state of the agent in an instance's guest. */
@@ -646,6 +683,82 @@ export interface ImageCopy {
 /** ImageCopyRequest names the region that has an image. */
 export interface ImageCopyRequest {
   from: string;
+}
+
+/** ImportRequest describes a machine whose disks the caller will send. A repeated request continues its import. */
+export interface ImportRequest {
+  /** Manifest is in the format of backups, without chunks and firmware state. */
+  manifest: unknown;
+  /** "" is the manifest's */
+  name?: string;
+  /** "" is the smallest that fits */
+  flavor_id?: string;
+  /** Networks has the id of a network by the network_name of ports in the manifest; "" leaves them out. */
+  networks?: Record<string, string>;
+  volume_type?: string;
+  zone?: string;
+  /** checks the request, and creates nothing */
+  dry_run?: boolean;
+}
+
+/** Import is an instance that cannot start before its disks have been sent. */
+export interface Import {
+  /** also that of the instance; "" after a dry run */
+  id: string;
+  name: string;
+  /** Status is planned (after a dry run), building, opening, open, paused, finished or failed. */
+  status: string;
+  /** why it has failed or paused */
+  error: string;
+  /** Session is set while the import is open. Another value means that chunks may have been lost. */
+  session: string;
+  /** TakesUEFIVariables is false without UEFI, and if the flavor requires secure boot. */
+  takes_uefi_variables: boolean;
+  /** ExpiresAt is the time at which a paused or failed import is deleted with its volumes. */
+  expires_at: Time;
+  /** Plan is only in the answer to a request that creates the instance, or would. */
+  plan?: ImportPlan;
+}
+
+/** ImportPlan is what an import makes of a manifest. */
+export interface ImportPlan {
+  /** its name */
+  flavor: string;
+  vcpus: number;
+  memory_mib: number;
+  properties: Record<string, string>;
+  /** in the order of the manifest's disks */
+  volumes: ImportVolume[];
+  ports: ImportPort[];
+  /** how the instance differs from the machine */
+  notes: string[];
+}
+
+/** ImportVolume is the volume for a disk. */
+export interface ImportVolume {
+  name: string;
+  size_gib: number;
+  /** "" is the default */
+  type: string;
+  bus: string;
+}
+
+/** ImportPort is the port for an interface. */
+export interface ImportPort {
+  network_id: string;
+  /** its name */
+  network: string;
+  /** "" is a new one */
+  mac: string;
+  /** those that are kept */
+  addresses: string[];
+}
+
+/** ImportEnd ends a session of an import. */
+export interface ImportEnd {
+  session: string;
+  /** UEFIVariables, for the finish, is OVMF's file of 528 KiB, compressed with gzip. */
+  uefi_variables?: string;
 }
 
 /** Index is the answer to GET /, which needs no token. */

@@ -54,7 +54,7 @@ func TestInstanceBackups(t *testing.T) {
 	require.Regexp(t, `nightly +@daily +daily=7,weekly=4 +local-server-3 +1 +0`, f.line("backup policy list"))
 
 	first := f.line("backup create -t {{.id}} web")
-	require.Regexp(t, first+` +web .* available +4.0 MiB`, f.line("backup list web"))
+	require.Regexp(t, first+` +instance +web .* available +4.0 MiB`, f.line("backup list web"))
 	f.refuseLine("backup restore -in-place "+first, "vm_state active")
 	f.line("backup restore -name copy " + first[:8])
 	f.awaitCLI("ACTIVE", "{{.status}}", "instance", "status", "copy")

@@ -24,6 +24,9 @@ func (a *agent) keepBackups(cfg *cluster.Config) {
 		case <-ctx.Done():
 		}
 	}))
+	cfg.Duties = append(cfg.Duties, backgroundDuty("idle-imports", func(ctx context.Context, l cluster.Lead) {
+		backup.KeepImports(ctx, l)
+	}))
 }
 
 // newBackups creates the service. It does not reach the targets, because a server must start without them.
@@ -46,9 +49,9 @@ func (a *agent) newBackups() error {
 		}
 		targets.Own = append(targets.Own, t)
 	}
-	o := backup.Options{Targets: targets, Rate: int64(conf.BandwidthMiB) << 20, Logger: a.logger.Named("backups"),
-		Cloud: backup.Cloud{Objects: a.objects.Load(), Images: a.images.Stores, Keys: a.readKeys,
-			Version: version.Get().Version}}
+	o := backup.Options{Targets: targets, Hosts: a.server, Rate: int64(conf.BandwidthMiB) << 20,
+		Logger: a.logger.Named("backups"), Cloud: backup.Cloud{Objects: a.objects.Load(), Images: a.images.Stores,
+			Keys: a.readKeys, Version: version.Get().Version}}
 	if conf.QuotaGiB >= 0 {
 		o.Quota = new(int64(conf.QuotaGiB) << 30)
 	}

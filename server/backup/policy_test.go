@@ -26,7 +26,7 @@ func (c *cloud) nextNight() {
 func (c *cloud) round() (running []structs.InstanceID) {
 	require.NoError(c.t, c.BeginRuns(c.ctx, c.core))
 	for b := range backups.WithStatus(c.core.Stale(), backups.Creating) {
-		running = append(running, b.InstanceID)
+		running = append(running, structs.InstanceID(b.SourceID))
 	}
 	return running
 }

@@ -34,6 +34,7 @@ var (
 type Options struct {
 	Targets *Targets
 	Cloud   Cloud
+	Hosts   Hosts
 	// Rate limits the bytes that a backup sends in a second; 0 is no limit.
 	Rate int64
 	// Quota is the size in bytes from which a project gets no further backup; nil is no limit.

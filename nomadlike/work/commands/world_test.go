@@ -118,7 +118,7 @@ func (w *world) start(id structs.InstanceID, k instances.OperationKind) (structs
 	if k == instances.OpResize {
 		op.Args.NewFlavor, op.Args.SameHost = &larger, w.sameHost
 	}
-	if k == instances.OpSaveBackup || k == instances.OpRestoreBackup {
+	if k.OpensDisks() {
 		w.upgradeHostOf(id)
 	}
 	if k == instances.OpRestoreBackup {
@@ -144,7 +144,7 @@ func (w *world) upgradeHostOf(id structs.InstanceID) {
 // backupOf records an available backup of an instance.
 func (w *world) backupOf(id structs.InstanceID) structs.InstanceBackupID {
 	b := backups.Backup{ID: structs.InstanceBackupID(w.id("backup")), ProjectID: "p", Content: &backups.Content{}}
-	commit(w, backups.Scan, &backups.ScanRequest{Key: backups.Key{Target: "t", InstanceID: id},
+	commit(w, backups.Scan, &backups.ScanRequest{Key: backups.Key{Target: "t", SourceID: string(id)},
 		Found: []backups.Backup{b}})
 	return b.ID
 }

@@ -46,10 +46,13 @@ var backupTables = []Table{
 	},
 }
 
-// restoreIfAsked is Table.Then for an operation whose new guest may be waiting for a backup.
+// restoreIfAsked is Table.Then for an operation whose new guest may be waiting for a backup or an import.
 func restoreIfAsked(op *instances.Operation) instances.OperationKind {
-	if op.Args.Restore == nil {
+	switch {
+	case op.Args.Restore == nil:
 		return ""
+	case op.Args.Restore.Import != "":
+		return instances.OpImportDisks
 	}
 	return instances.OpRestoreBackup
 }
@@ -58,6 +61,10 @@ func restoreIfAsked(op *instances.Operation) instances.OperationKind {
 func (t *Table) checkComplete(ins *instances.Instance) error {
 	if ins.Incomplete == nil || t.Allow.Incomplete {
 		return nil
+	}
+	if ins.Importing() {
+		return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: its import has not finished. Repeat "+
+			"`kilonova instance import` without -stage.", t.Action, ins.ID)
 	}
 	return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: its disks have only a part of backup %s. "+
 		"Complete it with `kilonova backup restore -in-place -instance %[2]s %[3]s`.", t.Action, ins.ID,

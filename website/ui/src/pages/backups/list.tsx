@@ -45,41 +45,49 @@ function Details({ backup }: { backup: Backup }) {
   const facts = {
     Status: <BackupState backup={backup} />,
     Disks: backup.disks > 0 && `${backup.disks}, with ${bytes(backup.size_bytes)}`,
-    Data: backup.disks > 0 && bytes(backup.data_bytes),
+    Data: backup.size_bytes > 0 && bytes(backup.data_bytes),
+    Lacks: backup.lost_files > 0 && `${backup.lost_files} files of images or objects that no server had`,
     Consistency: consistencies[backup.consistency] ?? backup.consistency,
     Policy: backup.policy,
     Target: backup.target,
     Verified: date(backup.verified_at),
-    Instance: <code>{backup.instance_id}</code>,
+    Source: <code>{`${backup.kind} ${backup.source_id}`}</code>,
     Id: <code>{backup.id}</code>,
   };
   return <Facts of={facts} />;
 }
 
 /** The rows of instances may be incomplete, and then do not tell. */
-const isDeleted = ({ instance_id }: Backup) =>
-  !!instances.all && instances.missing.value === 0 && !instances.find(instance_id);
+const isDeleted = ({ kind, instance_id }: Backup) =>
+  kind === "instance" && !!instances.all && instances.missing.value === 0 && !instances.find(instance_id);
+
+/** The backups that only the command line restores. */
+const restoreCommands: Record<string, string> = {
+  volume: "kilonova backup restore -volume",
+  cloud: "kilonova operator backup restore",
+};
 
 function Actions({ backup, all }: { backup: Backup; all: Backup[] }) {
-  const { id, status, instance_id, instance_name } = backup;
+  const { id, kind, status, instance_id, source_id, source_name } = backup;
   const instance = instances.find(instance_id);
   const unusable = !["available", "damaged"].includes(status) && `The backup has the status “${status}”.`;
-  const isLast = () => !all.some((b) => b.instance_id === instance_id && b.id !== id && b.status === "available");
+  const unrestorable = unusable || (kind in restoreCommands && `Restore it with “${restoreCommands[kind]}”.`);
+  const isLast = () => !all.some((b) => b.source_id === source_id && b.id !== id && b.status === "available");
   return (
     <Menu text="⋯" label={`Actions for ${titleOf(backup)}`}>
-      <Button onClick={() => tell(`Backup of ${instance_name}`, <Details backup={backup} />)}>Details</Button>
+      <Button onClick={() => tell(`Backup of ${source_name}`, <Details backup={backup} />)}>Details</Button>
       <hr />
-      <Button rule="kilonova:backups:restore" off={unusable} onClick={() => askRestore(backup)}>
+      <Button rule="kilonova:backups:restore" off={unrestorable} onClick={() => askRestore(backup)}>
         Restore to a new instance…
       </Button>
       <Button
         rule="kilonova:backups:restore"
         off={
-          unusable ||
+          unrestorable ||
           (isDeleted(backup) && "The instance was deleted. Restore the backup to a new one.") ||
           (instance?.state === "active" && "Stop the instance first.")
         }
-        onClick={() => askRollback(backup, instance?.name ?? instance_name)}
+        onClick={() => askRollback(backup, instance?.name ?? source_name)}
       >
         Roll back…
       </Button>
@@ -98,22 +106,23 @@ function Actions({ backup, all }: { backup: Backup; all: Backup[] }) {
   );
 }
 
-const nameOf = ({ instance_id, instance_name }: Backup) => instances.find(instance_id)?.name ?? instance_name;
+const nameOf = ({ instance_id, source_name }: Backup) => instances.find(instance_id)?.name ?? source_name;
 
 function InstanceCell(backup: Backup) {
   const gone = isDeleted(backup);
+  const linked = backup.kind === "instance" && !gone;
   return (
     <>
-      {gone ? nameOf(backup) : <a href={href("instances", backup.instance_id, "backups")}>{nameOf(backup)}</a>}{" "}
+      {linked ? <a href={href("instances", backup.instance_id, "backups")}>{nameOf(backup)}</a> : nameOf(backup)}{" "}
       <span class="muted">
-        {gone && "(deleted)"} {inProject(backup.project_id)}
+        {gone && "(deleted)"} {backup.kind !== "instance" && `(${backup.kind})`} {inProject(backup.project_id)}
       </span>
     </>
   );
 }
 
 const searched = (backup: Backup) => [
-  ...[nameOf(backup), backup.instance_name, backup.instance_id, isDeleted(backup) ? "deleted" : ""],
+  ...[nameOf(backup), backup.source_name, backup.source_id, backup.kind, isDeleted(backup) ? "deleted" : ""],
   ...[backup.id, backup.status, backup.policy, backup.target],
 ];
 
@@ -132,7 +141,7 @@ export const BackupTable = ({ rows, ofOne, empty }: { rows: Backup[]; ofOne?: bo
         </>
       ),
       Status: (row) => <BackupState backup={row} />,
-      Data: (row) => row.disks > 0 && bytes(row.data_bytes),
+      Data: (row) => row.size_bytes > 0 && bytes(row.data_bytes),
       Policy: (row) => row.policy,
       Target: (row) => row.target,
       Actions: (row) => <Actions backup={row} all={rows} />,

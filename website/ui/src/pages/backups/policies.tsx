@@ -153,7 +153,8 @@ function Overdue({ policies }: { policies: BackupPolicy[] }) {
         keyOf={({ id, policy }) => `${policy.id}/${id}`}
         empty={null}
         columns={{
-          Instance: ({ id, name }) => <a href={href("instances", id, "backups")}>{name}</a>,
+          Instance: ({ kind, id, name }) =>
+            kind === "instance" ? <a href={href("instances", id, "backups")}>{name}</a> : `${name || id} (${kind})`,
           Policy: ({ policy }) => `${policy.name} ${inProject(policy.project_id)}`,
           "Last backup": ({ last_backup }) => date(last_backup) || "never",
           Reason: ({ reason }) => <span class="aside">{reason}</span>,
@@ -168,7 +169,7 @@ const scopeOf = ({ instances, tag, all_projects }: BackupPolicy) => (
   <>
     {count(instances)}{" "}
     <span class="muted">
-      {tag && `with the tag ${tag}`} {all_projects && "in all projects"}
+      {tag && `with the tag ${tag}`} {all_projects && "in all projects, with the cloud and its detached volumes"}
     </span>
   </>
 );

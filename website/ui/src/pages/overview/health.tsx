@@ -114,10 +114,11 @@ export function ofPolicies(all: BackupPolicy[]): Problem[] {
   const to = href("backups", "policies") + query({ projects: me().admin && "all" });
   const total = all.reduce((sum, { overdue }) => sum + overdue, 0);
   const listed = all.flatMap((policy) =>
-    policy.overdue_instances.map(({ id, name, last_backup }): Problem => {
+    policy.overdue_instances.map(({ kind, id, name, last_backup }): Problem => {
       const text = (
         <>
-          <strong>{name}</strong> is overdue for the backup policy {policy.name}. Last backup:{" "}
+          {kind !== "instance" && `The ${kind} `}
+          <strong>{name || id}</strong> is overdue for the backup policy {policy.name}. Last backup:{" "}
           {date(last_backup) || "never"}
         </>
       );

@@ -81,8 +81,9 @@ func (f *backupExtractFlags) run(ctx context.Context, s *session, args []string)
 	if err != nil {
 		return err
 	}
-	s.notef("Extracted the backup of %q from %s. Start it with `virsh create` and %s.", m.Instance.Name,
-		moment(m.CreatedAt), extract.DomainFile)
+	name, _ := m.Owner()
+	s.notef("Extracted the backup of %q from %s.%s", name, moment(m.CreatedAt),
+		pick(m.Volume == nil, " Start it with `virsh create` and "+extract.DomainFile+".", ""))
 	if len(m.TPMState) > 0 {
 		s.notef("The guest starts with an empty TPM, so a disk that the TPM unlocks needs its recovery key.%s",
 			pick(f.tpm, "", " -tpm writes the old state."))
@@ -106,7 +107,7 @@ func listBackupsInTarget(ctx context.Context, s *session, from *target.Target) e
 			rows = append(rows, []string{e.ID, "(unreadable)", shortID(e.InstanceID), "", "", ""})
 			continue
 		}
-		rows = append(rows, []string{e.ID, e.InstanceName, shortID(e.InstanceID), moment(e.CreatedAt),
+		rows = append(rows, []string{e.ID, e.InstanceName + pick(e.Volume, " (volume)", ""), shortID(e.InstanceID), moment(e.CreatedAt),
 			byteSize(e.DiskBytes), byteSize(e.DataBytes)})
 	}
 	if len(entries) == 0 {

@@ -165,15 +165,10 @@ func recordOf(m *target.Manifest) backups.Backup {
 	b := backups.Backup{ID: structs.InstanceBackupID(m.ID), PolicyID: m.PolicyID, PolicyName: m.PolicyName,
 		CreatedAt: structs.TimeOf(m.CreatedAt),
 		Content:   &backups.Content{Consistency: m.Consistency, Disks: len(m.Disks), Size: size, Data: data}}
-	switch {
-	case m.Cloud != nil:
-		b.SourceName = m.Cloud.Region
+	name, project := m.Owner()
+	b.SourceName, b.ProjectID = name, structs.ProjectID(project)
+	if m.Cloud != nil {
 		b.Content.Disks, b.Content.LostFiles = 0, len(m.Cloud.Lost)
-	case m.Volume != nil:
-		b.ProjectID = structs.ProjectID(m.Volume.ProjectID)
-		b.SourceName = cmp.Or(m.Disks[0].Volume, &target.Volume{}).Name
-	default:
-		b.ProjectID, b.SourceName = structs.ProjectID(m.Instance.ProjectID), m.Instance.Name
 	}
 	for _, d := range m.Disks {
 		if d.Volume != nil {

@@ -37,7 +37,12 @@ type Key struct {
 func (k Key) Source() string { return k.Kind.String() + " " + k.SourceID }
 
 // Subject returns the subject of the folder's tasks.
-func (k Key) Subject() string { return k.SourceID + "/" + k.Target + "/" + string(k.Kind) }
+func (k Key) Subject() string {
+	if k.Kind == KindInstance {
+		return k.SourceID + "/" + k.Target
+	}
+	return k.SourceID + "/" + k.Target + "/" + string(k.Kind)
+}
 
 // KeyOf is the inverse of Subject.
 func KeyOf(subject string) Key {

@@ -62,7 +62,16 @@ var begin = map[string]struct{ open, finish func(w *world) }{
 	}, func(w *world) {
 		do(w, backups.Verified.Propose, &backups.VerifiedRequest{Verdicts: []backups.Verdict{{ID: "b"}}})
 	}},
+	"backup-cloud": {func(w *world) {
+		do(w, settings.FormatRaise.Propose, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
+		do(w, commands.BackupBegin.Propose, &commands.BackupRequest{Backup: backups.Backup{ID: subject, Key: cloudFolder}})
+	}, func(w *world) {
+		do(w, backups.Scan.Propose, &backups.ScanRequest{Key: cloudFolder,
+			Found: []backups.Backup{{ID: subject, Content: &backups.Content{}}}})
+	}},
 }
+
+var cloudFolder = backups.Key{Target: "t", Kind: backups.KindCloud, SourceID: "c"}
 
 func (w *world) addBackup() {
 	do(w, settings.FormatRaise.Propose, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent})

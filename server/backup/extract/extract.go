@@ -86,7 +86,7 @@ type extraction struct {
 // 0600, and returns their paths. After an error it removes what it has written. It needs qemu-img,
 // and room for a second copy of the largest disk's data.
 func Write(ctx context.Context, t *target.Target, m *target.Manifest, o Options) (paths []string, err error) {
-	return WriteFrom(ctx, folderSource{t.Folder(m.Instance.ID)}, m, o)
+	return WriteFrom(ctx, folderSource{t.FolderOf(m.Source())}, m, o)
 }
 
 // Check returns the error that Write has for a directory before it reads any data.
@@ -170,11 +170,13 @@ func (x *extraction) stage(ctx context.Context) (names []string, err error) {
 	if files[manifestFile], err = describe(m); err != nil {
 		return nil, err
 	}
-	domain, err := newDomain(m, x.Dir).Marshal()
-	if err != nil {
-		return nil, err
+	if m.Volume == nil {
+		domain, err := newDomain(m, x.Dir).Marshal()
+		if err != nil {
+			return nil, err
+		}
+		files[DomainFile] = []byte(domain + "\n")
 	}
-	files[DomainFile] = []byte(domain + "\n")
 	for n := range m.Disks {
 		if err := x.writeDisk(ctx, n); err != nil {
 			return nil, fmt.Errorf("%s: %w", diskFile(n), err)

@@ -14,7 +14,9 @@ import (
 
 // Entry is a backup in a target.
 type Entry struct {
-	ID           string    `json:"id"`
+	ID string `json:"id"`
+	// Volume says that the backup is of a volume, whose id and name the next fields then have.
+	Volume       bool      `json:"volume,omitempty"`
 	InstanceID   string    `json:"instance_id"`
 	InstanceName string    `json:"instance_name"`
 	ProjectID    string    `json:"project_id"`
@@ -25,23 +27,32 @@ type Entry struct {
 	Error string `json:"error,omitempty"`
 }
 
-// entries returns the ids of all backups, without reading their manifests.
+// entries returns the ids of the backups of instances and volumes, without reading their manifests.
 func entries(ctx context.Context, t *target.Target) ([]Entry, error) {
-	instances, err := t.Instances(ctx)
-	if err != nil {
-		return nil, err
-	}
 	all := []Entry{}
-	for _, instance := range instances {
-		ids, err := t.Folder(instance).Backups(ctx)
+	for _, kind := range []target.Kind{target.Instances, target.Volumes} {
+		sources, err := t.Sources(ctx, kind)
 		if err != nil {
 			return nil, err
 		}
-		for _, id := range ids {
-			all = append(all, Entry{ID: id, InstanceID: instance})
+		for _, source := range sources {
+			ids, err := t.FolderOf(kind, source).Backups(ctx)
+			if err != nil {
+				return nil, err
+			}
+			for _, id := range ids {
+				all = append(all, Entry{ID: id, Volume: kind == target.Volumes, InstanceID: source})
+			}
 		}
 	}
 	return all, nil
+}
+
+func (e *Entry) manifest(ctx context.Context, t *target.Target) (*target.Manifest, error) {
+	if e.Volume {
+		return t.FolderOf(target.Volumes, e.InstanceID).Manifest(ctx, e.ID)
+	}
+	return t.Folder(e.InstanceID).Manifest(ctx, e.ID)
 }
 
 // List returns the backups in a target, sorted by instance and then by time.
@@ -52,7 +63,7 @@ func List(ctx context.Context, t *target.Target) ([]Entry, error) {
 	}
 	all := found[:0]
 	for _, e := range found {
-		m, err := t.Folder(e.InstanceID).Manifest(ctx, e.ID)
+		m, err := e.manifest(ctx, t)
 		switch {
 		case structs.IsKind(err, structs.KindNotFound): // deleted meanwhile
 			continue
@@ -61,7 +72,7 @@ func List(ctx context.Context, t *target.Target) ([]Entry, error) {
 		case err != nil:
 			return nil, err
 		default:
-			e.InstanceName, e.ProjectID = m.Instance.Name, m.Instance.ProjectID
+			e.InstanceName, e.ProjectID = m.Owner()
 			e.CreatedAt = m.CreatedAt
 			e.DiskBytes, e.DataBytes = m.Size()
 		}
@@ -89,7 +100,7 @@ func Find(ctx context.Context, t *target.Target, id string) (*target.Manifest, e
 		return nil, structs.Errorf(structs.KindNotFound, "the backup target %q has no backup whose id begins with %q "+
 			"(-list shows the ids)", t.Name(), id)
 	case 1:
-		return t.Folder(found[0].InstanceID).Manifest(ctx, found[0].ID)
+		return found[0].manifest(ctx, t)
 	}
 	return nil, structs.Errorf(structs.KindInvalid, "the ids of %d backups begin with %q, such as %s and %s (want "+
 		"more of the id)", len(found), id, found[0].ID, found[1].ID)

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -99,6 +100,17 @@ func (m *Manifest) Source() (Kind, string) {
 		return Clouds, m.Cloud.ClusterID
 	}
 	return Instances, m.Instance.ID
+}
+
+// Owner returns the name and the project of the manifest's source. The cloud has its region, and no project.
+func (m *Manifest) Owner() (name, projectID string) {
+	switch {
+	case m.Volume != nil:
+		return cmp.Or(m.Disks[0].Volume, &Volume{}).Name, m.Volume.ProjectID
+	case m.Cloud != nil:
+		return m.Cloud.Region, ""
+	}
+	return m.Instance.Name, m.Instance.ProjectID
 }
 
 // Flavor is the size of an instance.

@@ -3,14 +3,17 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -150,8 +153,48 @@ func TestImportAndExport(t *testing.T) {
 	f.transfer("instance import -flavor small -interface private " + out + "/disk1.qcow2")
 	requireSameDisks(t, f.exported("disk1"), data)
 
+	requireKillsInTheMiddle(f)
 	requireExportYields(f)
 	requireRoles(f, root)
+}
+
+// interrupted runs a line, holds it at the first progress bar for a fault, and returns the rest of its output.
+func (f *fleet) interrupted(line string, fault func()) (string, error) {
+	cmd := f.withPrograms(line)
+	pipe, err := cmd.StderrPipe()
+	require.NoError(f.t, err)
+	require.NoError(f.t, cmd.Start())
+	out := bufio.NewReader(pipe)
+	_, err = out.ReadString('%')
+	require.NoError(f.t, err)
+	require.NoError(f.t, cmd.Process.Signal(syscall.SIGSTOP))
+	fault()
+	require.NoError(f.t, cmd.Process.Signal(syscall.SIGCONT))
+	rest, _ := io.ReadAll(out)
+	return string(rest), cmd.Wait()
+}
+
+// requireKillsInTheMiddle wants that an import goes on in a new session, and that an export does not.
+func requireKillsInTheMiddle(f *fleet) {
+	host, dir := f.clients[0], f.t.TempDir()
+	disk := filepath.Join(dir, "big.raw")
+	sparse := make([]byte, 128<<20)
+	for chunk := range 32 {
+		sparse[chunk<<22] = byte(chunk + 1)
+	}
+	require.NoError(f.t, os.WriteFile(disk, sparse, 0o600))
+	for i, kill := range []func(){host.restart, host.killPlugins} {
+		name := fmt.Sprint("big", i)
+		rest, err := f.interrupted("instance import -flavor small -format raw -name "+name+" "+disk, kill)
+		require.NoError(f.t, err, rest)
+		require.Contains(f.t, rest, "Disk 0: comparing")
+		requireSameDisks(f.t, f.exported(name), disk)
+		rest, err = f.interrupted("instance export "+name+" "+dir+"/broken", kill)
+		require.Error(f.t, err, rest)
+		require.Contains(f.t, rest, "the export has broken off")
+		require.NoDirExists(f.t, dir+"/broken")
+		f.line("instance delete " + name)
+	}
 }
 
 // requireExportYields wants that a stop need not wait for an export, which then leaves no files.

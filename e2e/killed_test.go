@@ -159,7 +159,7 @@ func TestEveryKindIsInterrupted(t *testing.T) {
 			have = append(have, c.kind)
 		}
 	}
-	have = append(have, instances.OpSwapVolume)                            // it needs a Cinder; see TestCinderWithKilledServers
+	have = append(have, instances.OpSwapVolume) // it needs a Cinder; see TestCinderWithKilledServers
 
 	have = append(have, instances.OpSaveBackup, instances.OpRestoreBackup) // TestInstanceBackups
 	have = append(have, instances.OpExportDisks, instances.OpImportDisks)  // TestImportAndExport

@@ -107,7 +107,7 @@ var table = []suite{
 		},
 	},
 	{
-		name: "backups", estimate: 12 * time.Minute,
+		name: "backups", estimate: 15 * time.Minute,
 		own:   "server/backup client/backup command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go",
 		setup: []string{build, "scripts/deps/install long"},
 		steps: []step{{name: "e2e", command: e2e, tests: "^Test(Backup|Import)OfARealGuest|^TestImportFromVirtV2V"}},

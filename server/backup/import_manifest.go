@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 )
 
 // Limits of an import.
@@ -41,7 +42,7 @@ func IsHardwareProperty(name string) bool { return hardwareProperty.MatchString(
 // that a server has written, so this copies only fields that a user may also choose for a new instance.
 func acceptManifest(req *api.ImportRequest) (*target.Manifest, error) {
 	var given target.Manifest
-	if err := json.Unmarshal(req.Manifest, &given); err != nil {
+	if err := body.Unmarshal(req.Manifest, &given); err != nil {
 		return nil, invalid("invalid manifest: %.200s", err.Error())
 	}
 	if len(given.UEFIVariables)+len(given.TPMState)+len(given.TPMKey) > 0 {

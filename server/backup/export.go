@@ -98,7 +98,7 @@ func (s *Service) Export(ctx context.Context, caller policy.Caller, id structs.O
 		return view, nil
 	}
 	m, err := manifestOf(rd, &backups.Backup{ID: structs.InstanceBackupID(id), CreatedAt: reply.OpenedAt,
-		Key: backups.Key{InstanceID: op.InstanceID}}, &reply.Result)
+		Key: backups.Key{SourceID: string(op.InstanceID)}}, &reply.Result)
 	if err != nil {
 		return nil, err
 	}

@@ -107,8 +107,8 @@ func listBackupsInTarget(ctx context.Context, s *session, from *target.Target) e
 			rows = append(rows, []string{e.ID, "(unreadable)", shortID(e.InstanceID), "", "", ""})
 			continue
 		}
-		rows = append(rows, []string{e.ID, e.InstanceName + pick(e.Volume, " (volume)", ""), shortID(e.InstanceID), moment(e.CreatedAt),
-			byteSize(e.DiskBytes), byteSize(e.DataBytes)})
+		rows = append(rows, []string{e.ID, e.InstanceName + pick(e.Volume, " (volume)", ""), shortID(e.InstanceID),
+			moment(e.CreatedAt), byteSize(e.DiskBytes), byteSize(e.DataBytes)})
 	}
 	if len(entries) == 0 {
 		s.notef("The target %q has no backups. If it should, check its mount, or its bucket and prefix.", from.Name())

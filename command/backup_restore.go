@@ -63,7 +63,8 @@ func (c *backupRestore) flags(set *flag.FlagSet) {
 
 func (c *backupRestore) check() error {
 	toInstance, toVolume := c.req.Name != "", c.req.Volume != ""
-	ways := slices.DeleteFunc([]bool{toInstance, toVolume, c.req.InPlace, c.lost}, func(given bool) bool { return !given })
+	ways := []bool{toInstance, toVolume, c.req.InPlace, c.lost}
+	ways = slices.DeleteFunc(ways, func(given bool) bool { return !given })
 	forInstance := c.flavor != "" || len(c.networks) > 0 || c.req.Stopped
 	forNew := c.project+c.req.VolumeType+c.req.Zone != ""
 	return cmp.Or(
@@ -154,14 +155,16 @@ func (c *backupRestore) finishVolume(ctx context.Context, q *request, restore ap
 		return c.detach || v.Status != "creating", err
 	})
 	if ctx.Err() != nil {
-		p.Note("No longer waiting; the restore goes on. `kilonova volume status %s` shows its state.", restore.VolumeID)
+		p.Note("No longer waiting; the restore goes on. `kilonova volume status %s` shows its state.",
+			restore.VolumeID)
 	}
 	p.Stop()
 	if err != nil {
 		return err
 	}
 	if v.Status == "error" {
-		return fmt.Errorf("the volume could not be restored: `kilonova volume status %s` shows why; then delete it", v.ID)
+		return fmt.Errorf("the volume could not be restored: `kilonova volume status %s` shows why; then delete it",
+			v.ID)
 	}
 	return q.print(restore, func(w io.Writer) { _, _ = fmt.Fprintf(w, "%s  %s\n", v.ID, printable(v.Name)) })
 }

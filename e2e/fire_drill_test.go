@@ -185,7 +185,8 @@ func TestCloudComesBack(t *testing.T) {
 	t.Parallel()
 	settings := drillSettings(t, fmt.Sprintf("dir = %q", t.TempDir()))
 	f := fleetSpec{clients: 1, lease: leaseTTL, server: steadyLeader + settings,
-		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" }, clientFile: func(int) string { return "" }}.start(t)
+		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
+		clientFile:  func(int) string { return "" }}.start(t)
 	d := newDrill(f, settings)
 	image, _ := f.prepare(f.cloud, []byte("image data"))
 	f.line("flavor create -vcpus 1 -memory 64 -disk 2 small")

@@ -125,7 +125,8 @@ func (w *wire) join() string {
 
 // newHost makes a host with its libvirtd, and returns its agent, which has not started.
 func (f *site) newHost(i int) *agent {
-	t, w, join := f.t, f.wire, f.wire.join()
+	t, w := f.t, f.wire
+	join := w.join()
 	space, state := w.addHost(i), shortDir(t)
 	t.Cleanup(func() { removeMounts(state) })
 	address := fmt.Sprintf("%s.%d", w.net, i)

@@ -96,7 +96,9 @@ func TestOpenDisksAreOfOneMoment(t *testing.T) {
 
 // pulls reports whether the installed QEMU is to export disks itself.
 func (h *testHost) pulls() bool {
-	version, err := call(h.t.Context(), h.host.link, "ask", func(s *session) (uint64, error) { return s.ConnectGetVersion() })
+	version, err := call(h.t.Context(), h.host.link, "ask", func(s *session) (uint64, error) {
+		return s.ConnectGetVersion()
+	})
 	must(h.t, err)
 	return version >= 10_000_000
 }

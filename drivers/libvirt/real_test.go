@@ -111,7 +111,7 @@ func buildGuest() (string, error) {
 	if *guestIsBuilt {
 		return filepath.Join(guestDir, "disk.qcow2"), nil
 	}
-	return script("env", "KILONOVA_GUEST_TICKS=1", filepath.Join("..", "..", "scripts", "guest-image", "build"), guestDir)
+	return script("env", "KILONOVA_GUEST_TICKS=1", "../../scripts/guest-image/build", guestDir)
 }
 
 func newTestBed() (*testBed, error) {

@@ -97,7 +97,9 @@ func Create(r state.Reader, keys map[string][]byte, passphrase, version string, 
 // Describe returns the description of a state. Backups do not count as running, because their end harms nothing.
 func Describe(r state.Reader, version string, now time.Time) Info {
 	cluster := settings.GetClusterSettings(r)
-	running := state.Where(instances.ActiveOperations(r), func(op *instances.Operation) bool { return !op.Kind.Yields() })
+	running := state.Where(instances.ActiveOperations(r), func(op *instances.Operation) bool {
+		return !op.Kind.Yields()
+	})
 	return Info{SavedAt: now.UTC(), Version: version, ClusterID: cluster.ClusterID, Region: cluster.Region,
 		Index: r.Index(), Hosts: count(instances.Hosts(r)), Instances: count(instances.AllInstances(r)),
 		Running: count(running)}

@@ -36,11 +36,13 @@ func (c *cloud) addFiles() {
 	blobs, err := blob.Open(c.t.TempDir(), nil)
 	require.NoError(c.t, err)
 	c.core.BlobStore = blob.Single{Store: blobs, ServerID: "server"}
-	c.files.Objects, err = objectstore.New(objectstore.Config{ID: "server", Dir: filepath.Join(c.t.TempDir(), "o")}, c.core)
+	c.files.Objects, err = objectstore.New(objectstore.Config{ID: "server", Dir: c.t.TempDir()}, c.core)
 	require.NoError(c.t, err)
 	c.files.Images, err = store.NewSet("")
 	require.NoError(c.t, err)
-	c.files.Keys = func() (map[string][]byte, error) { return map[string][]byte{"ca": nil, "root-key": []byte("key")}, nil }
+	c.files.Keys = func() (map[string][]byte, error) {
+		return map[string][]byte{"ca": nil, "root-key": []byte("key")}, nil
+	}
 }
 
 // newWholeCloud has a bucket, data for its image, and a policy for all projects.
@@ -120,7 +122,8 @@ func TestCloudComesBackFromItsTarget(t *testing.T) {
 		return context.Canceled
 	})
 	require.ErrorIs(t, err, context.Canceled)
-	r, err := fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{At: api.Time{Time: first.CreatedAt.Time()}}, acceptState)
+	at := api.Time{Time: first.CreatedAt.Time()}
+	r, err := fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{At: at}, acceptState)
 	require.NoError(t, err)
 	require.Equal(t, string(first.ID), r.BackupID)
 	require.Equal(t, 3, r.Files)

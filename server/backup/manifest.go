@@ -58,7 +58,8 @@ func disksIn(rd state.Reader, k backups.Key) []target.Disk {
 
 func volumeDisk(rd state.Reader, a *volumes.Attachment) target.Disk {
 	d := detachedDisk(rd, a.Volume(rd))
-	d.Name, d.Device, d.Bus = string(a.VolumeID), a.Device, a.Disk.Bus
+	d.Name = string(a.VolumeID)
+	d.Device, d.Bus = a.Device, a.Disk.Bus
 	d.BootIndex, d.CDROM = a.Disk.BootIndex, a.Disk.CDROM
 	d.Volume.DeleteOnTermination = a.Disk.DeleteOnTermination
 	return d

@@ -52,7 +52,8 @@ func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups
 	if err != nil {
 		return err
 	}
-	p.ID, p.Target, p.CreatedAt = policyID(caller.ProjectID, p.Name), to.Name, s.now()
+	p.Target = to.Name
+	p.ID, p.CreatedAt = policyID(caller.ProjectID, p.Name), s.now()
 	p.ProjectID, p.UserID = caller.ProjectID, caller.UserID
 	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: p, Admin: caller.IsAdmin()})
 	return err

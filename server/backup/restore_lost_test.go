@@ -140,7 +140,8 @@ func TestLostInstancesAndVolumesKeepTheirIDs(t *testing.T) {
 	want[string(spare)], want[string(saved)] = api.LostFailed, api.LostRestoring
 	require.Equal(t, want, c.restoreLost(api.LostRestoreRequest{Begun: []string{string(spare), diskOf(saved)}}))
 	requireKind(t, structs.KindConflict, "being restored", c.Delete(c.ctx, alice, b, false))
-	require.EqualValues(t, blankImageID, instances.GetOperation(c.core.Stale(), c.instance(saved).OperationID).Args.ImageID)
+	evacuation := instances.GetOperation(c.core.Stale(), c.instance(saved).OperationID)
+	require.EqualValues(t, blankImageID, evacuation.Args.ImageID)
 
 	c.must(nil)
 	require.Equal(t, c.host, c.instance(saved).HostID)

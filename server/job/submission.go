@@ -100,7 +100,8 @@ func (s *Service) check(ctx context.Context, caller policy.Caller, rd state.Read
 			top.block("group", i, g.Name).add("name", "%v", err)
 		}
 		if g.Backup != "" {
-			backupPolicies(rd, sub.job.ProjectID).find(top.block("group", i, g.Name), "backup", "backup policy", g.Backup)
+			known := backupPolicies(rd, sub.job.ProjectID)
+			known.find(top.block("group", i, g.Name), "backup", "backup policy", g.Backup)
 		}
 		first := instanceOf(g, &jobs.Slot{Key: sub.job.Key, Group: g.Name})
 		_, err := s.Compute.PlanGroup(ctx, unprivileged(caller), rd, first, 1)

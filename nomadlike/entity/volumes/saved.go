@@ -103,9 +103,10 @@ func Renew(tx *state.Txn, v *Volume, from *SavedDisk, sizeGiB int64, requestID s
 		setSnapshotStatus(tx, s.ID, Error, now)
 	}
 	v.overrule(tx)
-	v.Copies, v.Engine, v.Migration = nil, "", ""
-	v.Status, v.SizeGiB = Creating, max(v.SizeGiB, sizeGiB)
-	v.NoData, v.Unmeasured, v.RevertFailed = false, false, false
+	v.Copies, v.Engine = nil, ""
+	v.Status, v.Migration = Creating, ""
+	v.SizeGiB, v.Unmeasured = max(v.SizeGiB, sizeGiB), false
+	v.NoData, v.RevertFailed = false, false
 	v.enqueue(Job{Kind: JobCreate, Saved: from, RequestID: requestID})
 	if err := schedule(tx, v, ""); err != nil {
 		return err

@@ -64,7 +64,8 @@ var begin = map[string]struct{ open, finish func(w *world) }{
 	}},
 	"backup-cloud": {func(w *world) {
 		do(w, settings.FormatRaise.Propose, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
-		do(w, commands.BackupBegin.Propose, &commands.BackupRequest{Backup: backups.Backup{ID: subject, Key: cloudFolder}})
+		do(w, commands.BackupBegin.Propose, &commands.BackupRequest{
+			Backup: backups.Backup{ID: subject, Key: cloudFolder}})
 	}, func(w *world) {
 		do(w, backups.Scan.Propose, &backups.ScanRequest{Key: cloudFolder,
 			Found: []backups.Backup{{ID: subject, Content: &backups.Content{}}}})

@@ -113,7 +113,7 @@ func FuzzDecoders(f *testing.F) {
 		if plain, err := chunkOpener.open(key, "name", data[:len(data):len(data)]); err == nil {
 			require.Equal(t, manifest, plain)
 		}
-		if m, err := decodeManifest(data, "i1", "b1"); err == nil {
+		if m, err := decodeManifest(data, (&Target{}).Folder("i1"), "b1"); err == nil {
 			disks, used := m.Size()
 			require.True(t, 0 <= used && used <= disks)
 		}

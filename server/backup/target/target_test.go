@@ -43,7 +43,7 @@ func claimed(t testing.TB, o Options) *Target {
 // backUp commits a backup with one disk of one chunk for each text.
 func backUp(t testing.TB, f *Folder, id string, texts ...string) *Manifest {
 	t.Helper()
-	m := &Manifest{ID: id, Instance: Instance{ID: f.instanceID}}
+	m := &Manifest{ID: id, Instance: Instance{ID: f.id}}
 	for i, text := range texts {
 		sum, err := f.Put(t.Context(), []byte(text))
 		require.NoError(t, err)

@@ -81,6 +81,8 @@ func (s *Service) objectShelf(rd state.Reader) shelf {
 	return all
 }
 
+func isSilent(p nomadlike.PeerStatus) bool { return p.Answer == nil }
+
 // imageShelf has the images in the stores that the servers write. That includes Cinder's backups of volumes, and
 // the disks of shelved instances.
 func (s *Service) imageShelf(rd state.Reader) shelf {
@@ -92,7 +94,7 @@ func (s *Service) imageShelf(rd state.Reader) shelf {
 				continue
 			}
 			if byData[img.SHA512] == nil {
-				byData[img.SHA512] = &images.Image{ID: img.ID, SHA512: img.SHA512, Size: img.Size}
+				byData[img.SHA512] = &images.Image{ID: img.ID, Status: img.Status, SHA512: img.SHA512, Size: img.Size}
 			}
 			if data := byData[img.SHA512]; !slices.Contains(data.Stores, id) {
 				data.Stores = append(data.Stores, id)
@@ -102,6 +104,10 @@ func (s *Service) imageShelf(rd state.Reader) shelf {
 	all := shelf{prefix: target.ImagePacks}
 	all.open = func(ctx context.Context, f target.File) (io.ReadCloser, error) {
 		r, _, err := s.Cloud.Images.Open(ctx, s.core, byData[f.Name])
+		if structs.IsKind(err, structs.KindNotFound) && slices.ContainsFunc(s.core.Survey(ctx), isSilent) {
+			return nil, structs.Errorf(structs.KindUnavailable, "no server that answers has the data of image %s",
+				byData[f.Name].ID)
+		}
 		return r, err
 	}
 	all.putBack = func(ctx context.Context, f target.File, data io.Reader) (bool, error) {

@@ -255,10 +255,10 @@ func (r *rescue) evacuate(ctx context.Context, ins *instances.Instance, op insta
 	return err
 }
 
-// blankImageID names the image of zeros from which a host makes a root disk whose own image was deleted.
-const blankImageID = "0b1a9c00-0000-4000-8000-000000000000"
+const blankImageName = "blank root disk of restored instances"
 
-// blankImage makes that image. It has no project, so that only administrators see it.
+// blankImage returns the image of zeros from which a host makes a root disk whose own image was deleted. It has no
+// project, so that only administrators see it.
 func (s *Service) blankImage(ctx context.Context) (structs.ImageID, error) {
 	const size = 1 << 20
 	sums, err := s.storeBlob(ctx, bytes.NewReader(make([]byte, size)))
@@ -269,9 +269,19 @@ func (s *Service) blankImage(ctx context.Context) (structs.ImageID, error) {
 	if err != nil {
 		return "", err
 	}
-	_, err = images.ImageUpsert.Propose(ctx, s.core, &images.ImageUpsertRequest{Image: images.Image{ID: blankImageID,
-		Name: "blank root disk of restored instances", Visibility: "private", Status: images.ImageActive,
-		DiskFormat: "raw", ContainerFormat: "bare", Protected: true, Hidden: true, Size: size, VirtualSize: size,
-		MD5: sums.MD5, SHA512: sums.SHA512, Servers: servers, CreatedAt: s.now(), UpdatedAt: s.now()}})
-	return blankImageID, err
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return "", err
+	}
+	for img := range images.ImagesByBytes(rd, sums.SHA512) {
+		if img.ProjectID == "" && img.Name == blankImageName && img.HasData() {
+			return img.ID, nil
+		}
+	}
+	img := images.Image{ID: structs.ImageID(nomadlike.NewUUID()), Name: blankImageName, Visibility: "private",
+		Status: images.ImageActive, DiskFormat: "raw", ContainerFormat: "bare", Protected: true, Hidden: true,
+		Size: size, VirtualSize: size, MD5: sums.MD5, SHA512: sums.SHA512, Servers: servers, CreatedAt: s.now(),
+		UpdatedAt: s.now()}
+	_, err = images.ImageUpsert.Propose(ctx, s.core, &images.ImageUpsertRequest{Image: img, Create: true})
+	return img.ID, err
 }

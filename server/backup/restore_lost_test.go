@@ -59,7 +59,6 @@ func (c *cloud) restoreLost(req api.LostRestoreRequest) map[string]string {
 	require.NoError(c.t, err)
 	statuses := map[string]string{}
 	for _, item := range all {
-		c.t.Log(item)
 		statuses[item.ID] = item.Status
 	}
 	return statuses
@@ -72,11 +71,11 @@ func TestBackupOfAVolumeYields(t *testing.T) {
 	c.round()
 	stale := c.jobRequest(id)
 	_, err := c.Plan(c.ctx, &backups.Request{HostID: "other", Work: stale.Work})
-	requireKind(t, structs.KindConflict, "no such backup", err)
+	requireKind(t, structs.KindConflict, "executes no backup", err)
 	propose(c, volumes.VolumeExtend, &volumes.ExtendRequest{Action: volumes.Action{VolumeID: id}, SizeGiB: 2})
 	require.Equal(t, volumes.JobGrow, c.volume(id).Jobs[0].Kind)
 	require.Equal(t, backups.Cancelled, slices.Collect(backups.OfSource(c.core.Stale(), id))[0].Status)
-	requireKind(t, structs.KindConflict, "no such backup", c.Commit(c.ctx, stale, &backups.Result{}))
+	requireKind(t, structs.KindConflict, "executes no backup", c.Commit(c.ctx, stale, &backups.Result{}))
 	c.must(nil)
 
 	b := c.saveVolume(id)
@@ -141,7 +140,7 @@ func TestLostInstancesAndVolumesKeepTheirIDs(t *testing.T) {
 	require.Equal(t, want, c.restoreLost(api.LostRestoreRequest{Begun: []string{string(spare), diskOf(saved)}}))
 	requireKind(t, structs.KindConflict, "being restored", c.Delete(c.ctx, alice, b, false))
 	evacuation := instances.GetOperation(c.core.Stale(), c.instance(saved).OperationID)
-	require.EqualValues(t, blankImageID, evacuation.Args.ImageID)
+	require.Equal(t, blankImageName, images.GetImage(c.core.Stale(), evacuation.Args.ImageID).Name)
 
 	c.must(nil)
 	require.Equal(t, c.host, c.instance(saved).HostID)

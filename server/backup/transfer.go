@@ -86,7 +86,7 @@ func (s *Service) transferOf(ctx context.Context, req *backups.Request) (*transf
 		t.ofOperation(req)
 	}
 	if t.backup == nil {
-		return nil, conflict("the host executes no such backup or restore")
+		return nil, conflict("the host executes no backup or restore with that id")
 	}
 	t.target, err = s.Targets.own(t.backup.Target)
 	if err != nil {

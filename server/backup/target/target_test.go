@@ -391,7 +391,7 @@ func TestInvalidArguments(t *testing.T) {
 	}
 	for want, change := range map[string]func(*Manifest){
 		"invalid backup id":      func(m *Manifest) { m.ID = "../b" },
-		"describes the instance": func(m *Manifest) { m.Instance.ID = "i2" },
+		"among the instances": func(m *Manifest) { m.Instance.ID = "i2" },
 		"has 0 disks":            func(m *Manifest) { m.Disks = nil },
 		"has 27 disks":           func(m *Manifest) { m.Disks = make([]Disk, 27) },
 		"not unique":             func(m *Manifest) { m.Disks = append(m.Disks, m.Disks[0]) },

@@ -103,6 +103,7 @@ func (s *Service) Export(ctx context.Context, caller policy.Caller, id structs.O
 		return nil, err
 	}
 	m.Instance.UserData = nil // the Compute API shows it only to administrators
+	m.TPMState, m.TPMKey = nil, nil
 	view.Status, view.Session = "open", reply.Session
 	view.Manifest, err = json.Marshal(m)
 	return view, err

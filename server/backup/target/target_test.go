@@ -390,15 +390,15 @@ func TestInvalidArguments(t *testing.T) {
 		requireKind(t, structs.KindInvalid, err, "invalid chunk")
 	}
 	for want, change := range map[string]func(*Manifest){
-		"invalid backup id":      func(m *Manifest) { m.ID = "../b" },
+		"invalid backup id":   func(m *Manifest) { m.ID = "../b" },
 		"among the instances": func(m *Manifest) { m.Instance.ID = "i2" },
-		"has 0 disks":            func(m *Manifest) { m.Disks = nil },
-		"has 27 disks":           func(m *Manifest) { m.Disks = make([]Disk, 27) },
-		"not unique":             func(m *Manifest) { m.Disks = append(m.Disks, m.Disks[0]) },
-		"has 0 bytes":            func(m *Manifest) { m.Disks[0].Size = 0 },
-		"the index 1":            func(m *Manifest) { m.Disks[0].Chunks[0].Index = 1 },
-		"the index -1":           func(m *Manifest) { m.Disks[0].Chunks[0].Index = -1 },
-		"the index 0":            func(m *Manifest) { m.Disks[0].Chunks = append(m.Disks[0].Chunks, Chunk{}) },
+		"has 0 disks":         func(m *Manifest) { m.Disks = nil },
+		"has 27 disks":        func(m *Manifest) { m.Disks = make([]Disk, 27) },
+		"not unique":          func(m *Manifest) { m.Disks = append(m.Disks, m.Disks[0]) },
+		"has 0 bytes":         func(m *Manifest) { m.Disks[0].Size = 0 },
+		"the index 1":         func(m *Manifest) { m.Disks[0].Chunks[0].Index = 1 },
+		"the index -1":        func(m *Manifest) { m.Disks[0].Chunks[0].Index = -1 },
+		"the index 0":         func(m *Manifest) { m.Disks[0].Chunks = append(m.Disks[0].Chunks, Chunk{}) },
 	} {
 		m := backUp(t, f, "b1", "one")
 		change(m)

@@ -82,9 +82,15 @@ export interface BundleCertificate {
   pem: string;
 }
 
-/** Backup is a backup of an instance with all its disks. */
+/** Backup is a backup of an instance with all its disks, of a volume that no guest used, or of the cloud. */
 export interface Backup {
   id: string;
+  /** instance, volume or cloud */
+  kind: string;
+  /** SourceID and SourceName are those of the instance or volume, or the cluster's id and region. */
+  source_id: string;
+  source_name: string;
+  /** InstanceID and InstanceName repeat them for an instance. */
   instance_id: string;
   instance_name: string;
   project_id: string;
@@ -101,10 +107,12 @@ export interface Backup {
   size_bytes: number;
   /** of their parts that are not zero */
   data_bytes: number;
+  /** LostFiles counts the images and objects that a backup of the cloud lacks, because no server had their data. */
+  lost_files: number;
   created_at: Time;
   verifying: boolean;
   verified_at: Time;
-  /** UpkeepError says why the last verification or deletion among the instance's backups has failed. */
+  /** UpkeepError says why the last verification or deletion among the source's backups has failed. */
   upkeep_error: string;
 }
 
@@ -115,7 +123,7 @@ export interface BackupRequest {
   target?: string;
 }
 
-/** BackupRestoreRequest restores a backup to a new instance with a name, or in place. */
+/** BackupRestoreRequest restores a backup to a new instance with a name, in place, or to a new volume. */
 export interface BackupRestoreRequest {
   name?: string;
   /** "" is the old flavor */
@@ -133,14 +141,19 @@ export interface BackupRestoreRequest {
   in_place?: boolean;
   /** InstanceID names another instance for InPlace, whose restore from this backup has broken off. */
   instance_id?: string;
+  /** Volume is the name of a new volume that gets one disk. It takes VolumeType, Zone and ProjectID. */
+  volume?: string;
+  /** Disk counts from 0, which is the root disk. It may be nil if the backup has only one. */
+  disk?: number;
 }
 
-/** BackupRestore is a restore that has begun. The instance's operations show its progress. */
+/** BackupRestore is a restore that has begun. The instance's operations show its progress, or the volume's status. */
 export interface BackupRestore {
   instance_id: string;
+  volume_id?: string;
   /** of those operations */
   request_id: string;
-  /** how a new instance differs from the old one */
+  /** how a new instance or volume differs from the old one */
   notes: string[];
 }
 
@@ -165,7 +178,7 @@ export interface BackupPolicySpec {
   target?: string;
   /** selects instances; "" selects all */
   tag?: string;
-  /** for administrators */
+  /** also the cloud and detached volumes; for administrators */
   all_projects?: boolean;
 }
 
@@ -177,17 +190,69 @@ export interface BackupPolicy extends BackupPolicySpec {
   next_run: Time;
   /** that it selects */
   instances: number;
+  /** that it selects by themselves */
+  volumes: number;
+  /** Pending counts the backups that are due, and have not failed since they became so. */
+  pending: number;
+  /** instances, volumes, and the cloud */
   overdue: number;
   /** OverdueInstances has up to 100 of them. Only administrators see those of other projects. */
   overdue_instances: OverdueInstance[];
 }
 
-/** OverdueInstance is an instance whose backup has failed or is late. */
+/** OverdueInstance is an instance, or another source, whose backup has failed or is late. */
 export interface OverdueInstance {
+  /** as in Backup */
+  kind: string;
   id: string;
   name: string;
   last_backup: Time;
   reason: string;
+}
+
+/** CloudRestoreRequest chooses a backup of the cloud. */
+export interface CloudRestoreRequest {
+  /** the newest backup up to this time; zero is the newest one */
+  at?: Time;
+  /** "" is any that the server has */
+  target?: string;
+  /** AllowDamaged accepts a backup in which the data of images or objects is damaged. */
+  allow_damaged?: boolean;
+}
+
+/** CloudRestore is the result of a restore of the cloud. */
+export interface CloudRestore {
+  backup_id: string;
+  created_at: Time;
+  /** of the restored state */
+  index: number;
+  instances: number;
+  /** of images and objects, which the servers lacked */
+  files: number;
+  /** such files that the backup lacks, or has with damage */
+  missing: number;
+}
+
+/** LostRestoreRequest asks for the next step in the restore of all that was on fenced hosts. */
+export interface LostRestoreRequest {
+  dry_run?: boolean;
+  /** Begun has the ids that earlier answers had as LostRestoring. Their restores are not begun again. */
+  begun?: string[];
+}
+
+/** LostRestore is a lost instance or volume. */
+export interface LostRestore {
+  /** instance or volume */
+  kind: string;
+  id: string;
+  name: string;
+  project_id: string;
+  status: string;
+  note: string;
+  backup_id: string;
+  backup_at: Time;
+  /** of the operations that restore an instance */
+  request_id: string;
 }
 
 /** Capacity says how many more instances fit. The numbers are alternatives: they do not add up. */
@@ -1233,6 +1298,8 @@ export interface GroupSpec {
   config_drive?: boolean;
   /** in GiB */
   root_volume?: number;
+  /** name of a backup policy */
+  backup?: string;
   after?: string[];
   networks?: NetworkSpec[];
   volumes?: VolumeSpec[];

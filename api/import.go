@@ -18,6 +18,8 @@ type ImportRequest struct {
 	VolumeType string            `json:"volume_type,omitempty"`
 	Zone       string            `json:"zone,omitempty"`
 	DryRun     bool              `json:"dry_run,omitempty"` // checks the request, and creates nothing
+	// Origin is any text that stands for the source. An unfinished import continues only with the same one.
+	Origin string `json:"origin,omitempty"`
 }
 
 // Import is an instance that cannot start before its disks have been sent.
@@ -29,6 +31,9 @@ type Import struct {
 	Error  string `json:"error"` // why it has failed or paused
 	// Session is set while the import is open. Another value means that chunks may have been lost.
 	Session string `json:"session"`
+	// Busy, in the answer to an ImportRequest, says that an earlier request is still at work. Two senders would mix
+	// their chunks, so wait until the import has paused.
+	Busy bool `json:"busy,omitempty"`
 	// TakesUEFIVariables is false without UEFI, and if the flavor requires secure boot.
 	TakesUEFIVariables bool `json:"takes_uefi_variables"`
 	// ExpiresAt is the time at which a paused or failed import is deleted with its volumes.

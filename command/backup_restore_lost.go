@@ -19,6 +19,8 @@ func (q *request) restoreLost(ctx context.Context, dryRun bool) error {
 	for i := 0; i < len(all) && err == nil; i++ {
 		item := &all[i]
 		switch {
+		case item.Status == api.LostWaiting: // the servers have stopped listing it
+			item.Status, item.Note = api.LostFailed, "the cluster has evacuated it by itself: stop it, and roll it back"
 		case item.Status != api.LostRestoring:
 		case dryRun:
 			item.Status = "would restore"

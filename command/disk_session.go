@@ -23,7 +23,7 @@ func keepOpen(ctx context.Context, touch func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for wait.Sleep(ctx, time.Minute) {
+		for wait.Sleep(ctx, 10*time.Second) {
 			touch(ctx)
 		}
 	})
@@ -33,7 +33,7 @@ func keepOpen(ctx context.Context, touch func(context.Context)) (stop func()) {
 	}
 }
 
-// closeAnyway ends a session after an error or interrupt. If that fails, the host ends it some minutes later.
+// closeAnyway ends a session after an error or interrupt. If that fails, the host ends it a minute later.
 func closeAnyway(ctx context.Context, end func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()

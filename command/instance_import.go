@@ -103,7 +103,7 @@ func (c *instanceImport) run(ctx context.Context, q *request) error {
 	}
 	c.describe(q.Err, begun)
 	s := &importSender{client: q.connection.native, req: c.req, machine: c.machine, stage: c.stage, line: line}
-	ended, err := s.run(ctx, begun.ID)
+	ended, err := s.run(ctx, begun)
 	line.Stop()
 	if err != nil {
 		q.notef("The import is not finished. Repeat the command to continue it, or delete the instance %s.", begun.ID)
@@ -178,6 +178,10 @@ func (c *instanceImport) complete(ctx context.Context, q *request) (err error) {
 	}
 	if err := c.mapNetworks(ctx, q); err != nil {
 		return err
+	}
+	c.req.Origin = c.machine.Origin()
+	if c.cloud != nil { // its disks have no paths
+		c.req.Origin = q.args[0]
 	}
 	c.req.Manifest, err = json.Marshal(c.machine.Manifest())
 	return err

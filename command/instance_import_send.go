@@ -32,17 +32,24 @@ type importSender struct {
 	stage   bool
 	line    *lateProgress
 
-	sent atomic.Int64 // bytes
+	sent      atomic.Int64 // bytes
+	finishing bool         // all disks were sent, and the finish was asked for
 }
 
 // run returns the import when it has finished, or with stage when it has paused. If the host closes the disks, the
 // next session compares all chunks again, because writes may have been lost.
-func (s *importSender) run(ctx context.Context, id string) (api.Import, error) {
+func (s *importSender) run(ctx context.Context, begun api.Import) (api.Import, error) {
+	id := begun.ID
+	if err := s.awaitOther(ctx, begun); err != nil {
+		return begun, err
+	}
 	var spent string // the last session
 	failure := errors.New("the import has not begun")
 	for round := 0; ; round++ {
 		i, err := s.await(ctx, id, spent)
 		switch {
+		case err == nil && i.Status == "finished" && !s.finishing:
+			return i, errors.New("another command or an administrator has ended the import, so its disks may be incomplete")
 		case err != nil || i.Status == "finished":
 			return i, err
 		case i.Status == "failed":
@@ -53,10 +60,13 @@ func (s *importSender) run(ctx context.Context, id string) (api.Import, error) {
 			return i, fmt.Errorf("the host keeps closing the disks: %s", cmp.Or(i.Error, fmt.Sprint(failure)))
 		case i.Status == "paused":
 			wait.Sleep(ctx, time.Duration(round)*time.Second) // a driver may be restarting
-			err = retry(ctx, func() error {
-				_, err := s.client.BeginImport(ctx, s.req)
+			err = retry(ctx, func() (err error) {
+				begun, err = s.client.BeginImport(ctx, s.req)
 				return err
 			})
+			if err == nil {
+				err = s.awaitOther(ctx, begun)
+			}
 		default:
 			spent = i.Session
 			failure = s.useSession(ctx, i)
@@ -68,6 +78,18 @@ func (s *importSender) run(ctx context.Context, id string) (api.Import, error) {
 			return i, err
 		}
 	}
+}
+
+// awaitOther waits for the end of another command's work on the import. That of a killed one ends when it is idle.
+func (s *importSender) awaitOther(ctx context.Context, begun api.Import) error {
+	if !begun.Busy {
+		return nil
+	}
+	s.line.Say("Waiting for an earlier command")
+	return pollNative(ctx, func() (bool, error) {
+		i, err := s.client.Import(ctx, begun.ID, "")
+		return !slices.Contains([]string{"building", "opening", "open"}, i.Status), err
+	})
 }
 
 // await returns the import when it has a new session, or no operation any more.
@@ -96,6 +118,7 @@ func (s *importSender) useSession(ctx context.Context, i api.Import) error {
 	if s.stage {
 		return retry(ctx, func() error { return pause(ctx) })
 	}
+	s.finishing = true
 	return retry(ctx, func() error { return s.client.FinishImport(ctx, i.ID, end) })
 }
 

@@ -31,13 +31,15 @@ type Mover struct {
 	driver  driver.Driver
 	servers Servers
 	saving  chan struct{} // has an element while a backup runs, because two would share the scratch disk
+	// offering is the same for exports. It is apart, so that a slow reader holds up no backup.
+	offering chan struct{}
 
 	sessions sync.Map // of exports and imports, by operation id
 }
 
 // NewMover returns the mover for a host's driver. One for volumes alone needs no driver.
 func NewMover(d driver.Driver, s Servers) *Mover {
-	return &Mover{driver: d, servers: s, saving: make(chan struct{}, 1)}
+	return &Mover{driver: d, servers: s, saving: make(chan struct{}, 1), offering: make(chan struct{}, 1)}
 }
 
 // Save sends the chunks that the target lacks, and has the servers write the manifest. quiesce makes it fail if a

@@ -13,7 +13,7 @@ import (
 
 // idleTime closes the disks of a session without requests, which frees the scratch space of an export. It is
 // shorter than stallTime.
-const idleTime = 5 * time.Minute
+const idleTime = time.Minute
 
 // session is one opening of a guest's disks for an export or import.
 type session struct {
@@ -36,6 +36,12 @@ type session struct {
 // Offer keeps the disks of a guest open for reading, as of one moment, until a request to Serve closes them.
 // quiesce is as for Save.
 func (m *Mover) Offer(ctx context.Context, spec *driver.InstanceSpec, names []string, quiesce bool) error {
+	select {
+	case m.offering <- struct{}{}:
+		defer func() { <-m.offering }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	last, err := m.runSession(ctx, &driver.OpenDisksRequest{Spec: spec, Names: names, Quiesce: quiesce})
 	if err == nil && last == nil {
 		return structs.Errorf(structs.KindTimeout, "nobody has read the export for %s", idleTime)

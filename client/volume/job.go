@@ -21,6 +21,8 @@ const (
 	// the others.
 	copyTimeout = 12 * time.Hour
 	jobTimeout  = 30 * time.Minute
+	// savedTimeout is that of backups of instances. Such a job ends much sooner if it makes no progress.
+	savedTimeout = 7 * 24 * time.Hour
 	// retryFor is how long a job is tried again after its first failure.
 	retryFor = time.Minute
 )
@@ -82,6 +84,9 @@ func (a *Agent) runJob(e *entry) {
 	timeout := jobTimeout
 	if as.Job.Copies() {
 		timeout = copyTimeout
+	}
+	if as.Job.Saved != nil {
+		timeout = savedTimeout
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()

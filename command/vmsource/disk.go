@@ -147,7 +147,7 @@ func (d *Disk) examineHeader(image *io.SectionReader) error {
 		return fmt.Errorf("it has the format %s (want raw, qcow2, vmdk, vdi, vhd or vhdx)", found.Formats[0])
 	case d.format != "" && format != cmp.Or(qemuFormats[d.format], d.format):
 		return fmt.Errorf("it has the format %s (want the declared %.20s)", found.Formats[0], d.format)
-	case found.Unsafe != "" && d.archived:
+	case found.Truncated(), found.Unsafe != "" && d.archived:
 		return fmt.Errorf("it %s", found.Unsafe)
 	case found.Unsafe != "" && !d.follow:
 		return fmt.Errorf("it %s (want a whole image in one file, or -follow-backing if you trust the files that "+

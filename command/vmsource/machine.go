@@ -8,6 +8,7 @@ package vmsource
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -73,6 +74,15 @@ func (m *Machine) Manifest() *target.Manifest {
 		manifest.Disks = append(manifest.Disks, disk)
 	}
 	return manifest
+}
+
+// Origin returns a hash of the places of the disks, which tells two machines with the same hardware apart.
+func (m *Machine) Origin() string {
+	sum := sha256.New()
+	for _, d := range m.Disks {
+		_, _ = fmt.Fprintf(sum, "%q %d\n", cmp.Or(d.path, d.Name), d.offset) // a hash does not fail
+	}
+	return hex.EncodeToString(sum.Sum(nil))
 }
 
 // Running returns why the guest counts as running, or "".

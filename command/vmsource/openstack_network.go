@@ -2,6 +2,7 @@ package vmsource
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -121,6 +122,9 @@ func (g *groupCopy) collect(ctx context.Context, id string) error {
 	g.names[id] = group.Name
 	if g.here[group.Name] != "" || group.Name == "default" { // each project has its own
 		return nil
+	}
+	if _, twice := g.missing[group.Name]; twice {
+		return fmt.Errorf("the source has two security groups named %.80q (want one of them renamed)", group.Name)
 	}
 	g.missing[group.Name] = group
 	for _, rule := range group.Rules {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -75,7 +76,11 @@ func describe(ctx context.Context, paths []string, o Options) (m *Machine, err e
 		return nil, fmt.Errorf("%s describes a machine (want no further source beside it)", path)
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		path = filepath.Join(path, extract.DomainFile)
+		m, err = readExport(path)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", filepath.Join(path, extract.DomainFile), err)
+		}
+		return m, nil
 	}
 	switch strings.ToLower(filepath.Ext(path)) {
 	case ".ova":
@@ -90,6 +95,28 @@ func describe(ctx context.Context, paths []string, o Options) (m *Machine, err e
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	return m, nil
+}
+
+// readExport reads the directory of an export. Its domain has absolute paths, at which another export may be by now.
+func readExport(dir string) (*Machine, error) {
+	m, err := readLibvirt(filepath.Join(dir, extract.DomainFile))
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range append(slices.Clone(m.Disks), m.variables) {
+		if d == nil {
+			continue
+		}
+		path := filepath.Join(dir, filepath.Base(d.path))
+		if info, err := os.Lstat(path); d.path == "" || err != nil || !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("the directory lacks the file of %s (want an export, or the path of the XML file)", d.Name)
+		}
+		d.Name, d.path = path, path
+		d.archived = true
+	}
+	m.note("An export keeps no encryption, addresses, security groups, metadata or tags. -volume-type can name an " +
+		"encrypted type.")
 	return m, nil
 }
 

@@ -195,7 +195,7 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 	if err != nil {
 		return 0, err
 	}
-	if info.Unsafe == errShort.Error() {
+	if info.Truncated() {
 		return 0, structs.Errorf(structs.KindInvalid, "The image data %s. Download or copy it again.", info.Unsafe)
 	}
 	if info.Unsafe != "" {
@@ -251,3 +251,6 @@ var (
 	bigEndian    = binary.BigEndian
 	littleEndian = binary.LittleEndian
 )
+
+// Truncated reports whether the image is unsafe because its end is missing.
+func (i Info) Truncated() bool { return i.Unsafe == errShort.Error() }

@@ -70,8 +70,8 @@ func isPacked(head []byte, file io.Reader) bool {
 		}
 		defer z.Close()
 		return !isRamdisk(beginning(z, nil))
-	case XZ: // the library's memory has no limit. Linux needs CRC32 in a ramdisk, and xz writes CRC64 by default
-		return !imageOf(head).has(6, "\x00\x01")
+	case XZ: // the library's memory has no limit. A ramdisk has CRC32 or no check, and xz writes CRC64 by default
+		return !imageOf(head).has(6, "\x00\x01") && !imageOf(head).has(6, "\x00\x00")
 	}
 	return true
 }

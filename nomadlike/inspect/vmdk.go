@@ -54,6 +54,14 @@ func readVMDK(m image) (finding, error) {
 	if err := checkVMDKDescriptor(d); err != nil {
 		return finding{}, err
 	}
+	// QEMU looks for the word anywhere in these sectors, also in a comment, and wherever the descriptor is.
+	scanned, err := m.bytes(vmdkSector, int(min(20*vmdkSector, m.size-vmdkSector)))
+	if err != nil {
+		return finding{}, err
+	}
+	if text, _, _ := bytes.Cut(scanned, []byte{0}); bytes.Contains(text, []byte("parentFileNameHint")) {
+		return finding{}, errors.New("is a VMDK image that names a parent")
+	}
 	return finding{virtualSize: int64(sectors) * vmdkSector}, checkVMDKTables(m, h)
 }
 

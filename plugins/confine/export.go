@@ -31,8 +31,11 @@ func ExportPart(ctx context.Context, path, format string, offset, size int64, us
 			file = Node{"driver": "raw", "offset": offset, "size": size, "file": file}
 		}
 		image := Node{"driver": format, "file": file}
-		if format == "qcow2" {
+		switch format {
+		case "qcow2", "vmdk":
 			image["backing"] = nil
+		case "vpc": // by the geometry of some writers, QEMU would cut the end off
+			image["force_size_calc"] = "current_size"
 		}
 		c.Args = append(c.Args, "--read-only", Name(image))
 		return err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -199,8 +200,8 @@ func (w *cloudWriter) writeShelf(ctx context.Context, from shelf) error {
 	return err
 }
 
-// writePack stores the files of a pack. It leaves out those that are lost, which would otherwise keep the rest
-// of the cloud from ever being saved.
+// writePack stores the files of a pack. One that the servers have lost is taken from the last backup, or else left
+// out: it would keep the rest of the cloud from ever being saved.
 func (w *cloudWriter) writePack(ctx context.Context, from shelf, d *target.Disk) error {
 	defer w.progress()
 	if old := w.known[d.Name]; slices.Equal(old.Files, d.Files) {
@@ -210,25 +211,54 @@ func (w *cloudWriter) writePack(ctx context.Context, from shelf, d *target.Disk)
 			return err
 		}
 	}
+	gone := map[target.File]bool{} // from the servers
 	for {
-		lost := -1
-		err := w.write(ctx, d, func(to io.Writer) error {
-			for i, f := range d.Files {
-				if err := from.copy(ctx, f, to); err != nil {
-					if structs.IsKind(err, structs.KindNotFound) || structs.IsChanged(err) {
-						lost = i
-					}
+		var failed target.File
+		err := w.write(ctx, d, func(to io.Writer) (err error) {
+			for _, f := range d.Files {
+				if gone[f] {
+					err = w.copySaved(ctx, from.prefix, f, to)
+				} else {
+					err = from.copy(ctx, f, to)
+				}
+				if err != nil {
+					failed = f
 					return err
 				}
 			}
 			return nil
 		})
-		if lost < 0 {
+		switch {
+		case failed.Name == "" || !isLoss(err):
 			return err
+		case !gone[failed]:
+			gone[failed] = true
+		default:
+			w.mu.Lock()
+			w.lost = append(w.lost, from.prefix+failed.Name)
+			w.mu.Unlock()
+			d.Files = slices.DeleteFunc(d.Files, func(f target.File) bool { return f == failed })
 		}
-		w.mu.Lock()
-		w.lost = append(w.lost, from.prefix+d.Files[lost].Name)
-		w.mu.Unlock()
-		d.Files = slices.Delete(d.Files, lost, lost+1)
 	}
+}
+
+// isLoss reports whether a read has failed because the data is gone for good.
+func isLoss(err error) bool {
+	return structs.IsKind(err, structs.KindNotFound) || structs.IsChanged(err) || errors.Is(err, target.ErrDamaged)
+}
+
+// copySaved copies a file from the last backup, or returns KindNotFound.
+func (w *cloudWriter) copySaved(ctx context.Context, prefix string, f target.File, to io.Writer) error {
+	for name, d := range w.known {
+		if !strings.HasPrefix(name, prefix) || !slices.Contains(d.Files, f) {
+			continue
+		}
+		for other, data := range w.folder.OpenDisk(ctx, &d).Files {
+			if other == f {
+				_, err := io.Copy(to, data)
+				return err
+			}
+		}
+	}
+	return structs.Errorf(structs.KindNotFound, "the last backup lacks %s%s", prefix, f.Name)
 }

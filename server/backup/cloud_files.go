@@ -90,7 +90,7 @@ func (s *Service) imageShelf(rd state.Reader) shelf {
 	byData := map[string]*images.Image{}
 	for img := range images.Images(rd) {
 		for _, id := range img.StoreIDs() {
-			if !img.HasData() || img.External || img.Size == 0 || s.Cloud.Images.Get(id) == nil {
+			if !img.HasData() || img.External || img.Size == 0 {
 				continue
 			}
 			if byData[img.SHA512] == nil {
@@ -103,6 +103,9 @@ func (s *Service) imageShelf(rd state.Reader) shelf {
 	}
 	all := shelf{prefix: target.ImagePacks}
 	all.open = func(ctx context.Context, f target.File) (io.ReadCloser, error) {
+		if len(s.storesOf(byData[f.Name])) == 0 {
+			return nil, structs.Errorf(structs.KindNotFound, "this server has none of the image's stores")
+		}
 		r, _, err := s.Cloud.Images.Open(ctx, s.core, byData[f.Name])
 		if structs.IsKind(err, structs.KindNotFound) && slices.ContainsFunc(s.core.Survey(ctx), isSilent) {
 			return nil, structs.Errorf(structs.KindUnavailable, "no server that answers has the data of image %s",
@@ -111,8 +114,8 @@ func (s *Service) imageShelf(rd state.Reader) shelf {
 		return r, err
 	}
 	all.putBack = func(ctx context.Context, f target.File, data io.Reader) (bool, error) {
-		if byData[f.Name] == nil { // this server lacks its store
-			return false, nil
+		if byData[f.Name] == nil {
+			return false, conflict("the backup has an image %s that its state does not name", f.Name)
 		}
 		return s.putImageBack(ctx, byData[f.Name], data)
 	}
@@ -122,10 +125,21 @@ func (s *Service) imageShelf(rd state.Reader) shelf {
 	return all
 }
 
+// storesOf returns the stores of an image that this server has.
+func (s *Service) storesOf(img *images.Image) []store.Store {
+	return slices.DeleteFunc(slices.Clone(s.Cloud.Images.All()), func(st store.Store) bool {
+		return !img.InStore(st.Info().ID)
+	})
+}
+
 func (s *Service) putImageBack(ctx context.Context, img *images.Image, data io.Reader) (written bool, _ error) {
+	stores := s.storesOf(img)
+	if len(stores) == 0 {
+		return false, conflict("image %s belongs in the store %q: add that to this server's configuration", img.ID,
+			img.Stores[0])
+	}
 	var lacking []store.Store
-	for _, id := range img.Stores {
-		st := s.Cloud.Images.Get(id)
+	for _, st := range stores {
 		r, _, err := st.Open(ctx, s.core, img)
 		switch {
 		case err == nil:

@@ -148,8 +148,8 @@ func TestCloudGoesOnWithoutLostAndDamagedFiles(t *testing.T) {
 	kept := c.putObject("kept", []byte("kept"))
 	c.saveAll()
 	before := c.cloudChunks()
-	// New stores lack everything. What the last backup has is not read again.
-	c.putObject("lost", chunkOf("lost"))
+	// New stores lack everything. What the last backup has stays in the next one.
+	c.putObject("lost", []byte("lost")) // most likely in the pack of the other one
 	c.addFiles()
 	c.useTarget(target.Options{Name: "store", Dir: c.dir})
 	require.Equal(t, 1, c.saveAll().Content.LostFiles)

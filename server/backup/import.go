@@ -80,8 +80,8 @@ func earlierImport(rd state.Reader, project structs.ProjectID, name, fingerprint
 		case !ins.Importing():
 			refusal = conflict("instance %s has the name %q (want another one, as with -name)", ins.ID, name)
 		case ins.Incomplete.Import != fingerprint:
-			refusal = conflict("the unfinished import %s has the name %q, and other hardware or options (want the "+
-				"same, another name, or to delete that instance)", ins.ID, name)
+			refusal = conflict("the unfinished import %s has the name %q, and other hardware, files or options "+
+				"(want the same, another name, or to delete that instance)", ins.ID, name)
 		default:
 			return ins, nil
 		}
@@ -124,6 +124,10 @@ func (s *Service) continueImport(ctx context.Context, caller policy.Caller, rd s
 	if err != nil {
 		return nil, err
 	}
+	if ins.FromBackup(rd) {
+		return nil, conflict("the cluster's state was restored, and import %s may have finished and been used since: "+
+			"delete that instance, or have an administrator reset its state to keep its disks", id)
+	}
 	if ins.OperationID == "" && ins.VM != instances.VMError {
 		// With IfIndex nothing begins if the import has finished meanwhile.
 		_, err = commands.OperationCreate.Propose(ctx, s.core, &instances.OperationCreateRequest{Now: s.now(),
@@ -133,7 +137,11 @@ func (s *Service) continueImport(ctx context.Context, caller policy.Caller, rd s
 	if err != nil {
 		return nil, err
 	}
-	return s.Import(ctx, caller, id, "")
+	view, err := s.Import(ctx, caller, id, "")
+	if err == nil {
+		view.Busy = ins.OperationID != ""
+	}
+	return view, err
 }
 
 // findImport returns the instance of an import, and its newest operation that has opened the disks, or nil.

@@ -144,7 +144,7 @@ func fingerprintOf(m *target.Manifest, req *api.ImportRequest) string {
 	}
 	// Maps are encoded in the order of their keys, and nothing here can fail.
 	text, _ := json.Marshal([]any{m.Instance.Flavor, m.Instance.ImageProperties, m.Disks, macs, req.FlavorID,
-		req.Networks, req.VolumeType, req.Zone})
+		req.Networks, req.VolumeType, req.Zone, req.Origin})
 	return fmt.Sprintf("%x", sha256.Sum256(text))
 }
 

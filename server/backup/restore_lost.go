@@ -18,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -57,14 +58,15 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 			all, r.volumes[v.ID] = append(all, item), item
 		}
 	}
-	for h := range instances.Hosts(rd) {
-		if h.Status != instances.HostDown {
-			continue
-		}
-		for ins := range instances.InstancesOnHost(rd, h.ID) {
-			if ins.Counts() && !r.begun[string(ins.ID)] {
-				all = append(all, r.instance(ctx, h, ins))
-			}
+	for ins := range instances.AllInstances(rd) {
+		h := instances.GetHost(rd, ins.HostID)
+		switch {
+		case h == nil || !ins.Counts() || r.begun[string(ins.ID)]:
+		case h.Status == instances.HostDown:
+			all = append(all, r.instance(ctx, h, ins))
+		case r.brokeOff(ins):
+			all = append(all, conclude(itemOf(instanceSource(ins)), conflict("its restore has broken off: run `kilonova "+
+				"backup restore -in-place %s`, and start it", ins.Incomplete.BackupID)))
 		}
 	}
 	return all, ctx.Err()
@@ -85,8 +87,10 @@ func (s *Service) scanAll(ctx context.Context) error {
 	}
 	for name := range names {
 		_, err := s.Targets.ask(ctx, methodScan, &peerRequest{Key: backups.Key{Target: name}}, s.ownScan)
-		// A target that no server has is gone, and a damaged manifest concerns only its own backup.
-		if err != nil && !structs.IsKind(err, structs.KindNotSupported) && !errors.Is(err, target.ErrDamaged) {
+		if errors.Is(err, target.ErrDamaged) { // it may be the newest backup of something
+			return conflict("%v; move that file away to use an older backup", err)
+		}
+		if err != nil && !structs.IsKind(err, structs.KindNotSupported) { // a target that no server has is gone
 			return err
 		}
 	}
@@ -101,6 +105,15 @@ type rescue struct {
 	dryRun  bool
 	begun   map[string]bool                      // ids
 	volumes map[structs.VolumeID]api.LostRestore // those that are not there yet
+}
+
+// brokeOff reports whether an instance has only a part of one of its own backups, as after an earlier call.
+func (r *rescue) brokeOff(ins *instances.Instance) bool {
+	if ins.Incomplete == nil || ins.OperationID != "" {
+		return false
+	}
+	b := backups.Get(r.rd, ins.Incomplete.BackupID)
+	return b != nil && b.SourceID == string(ins.ID)
 }
 
 func itemOf(of Source) api.LostRestore {
@@ -145,11 +158,14 @@ func (r *rescue) choose(ctx context.Context, all iter.Seq[*backups.Backup],
 func (r *rescue) volume(ctx context.Context, v *volumes.Volume) (item api.LostRestore, isLost bool) {
 	item = itemOf(volumeSource(v))
 	switch {
-	case len(v.Jobs) > 0 && v.Jobs[0].Kind == volumes.JobCreate && v.Jobs[0].Saved != nil:
+	case v.BeingRestored():
 		item.BackupID = string(v.Jobs[0].Saved.BackupID)
 		return conclude(item, nil), v.Jobs[0].Number > 1 // the first job is that of a new volume
 	case !commands.VolumeIsLost(r.rd, v):
-		return item, false
+		survives := func(h structs.HostID) bool { return !commands.HostIsGone(r.rd, h) }
+		stranded := len(v.Copies) > 0 && v.Status != volumes.Deleting && !slices.ContainsFunc(v.InSync(), survives)
+		return conclude(item, conflict("only a stale copy is left: keep that with `kilonova volume recover`, or restore "+
+			"a backup with -volume")), stranded
 	case r.begun[item.ID]:
 		item.Status, item.Note = api.LostFailed, "`kilonova volume status "+item.ID+"` shows why"
 		return item, true
@@ -157,7 +173,8 @@ func (r *rescue) volume(ctx context.Context, v *volumes.Volume) (item api.LostRe
 	m, err := r.choose(ctx, backups.WithVolume(r.rd, v.ID), &item)
 	if err == nil && m == nil {
 		item.Status = api.LostNoBackup
-		return item, true
+		neverCreated := v.NoData && (v.Store == "" || len(v.Copies) > 0)
+		return item, !neverCreated
 	}
 	if err := cmp.Or(err, commands.CheckRenewal(r.rd, v)); err != nil || r.dryRun {
 		return conclude(item, err), true
@@ -199,11 +216,10 @@ func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances
 	local := slices.DeleteFunc(disksOf(r.rd, ins), func(d target.Disk) bool { return d.Volume != nil })
 	switch {
 	case ins.Incomplete != nil:
-		item.Note = "it stays off until its earlier restore or import is completed"
+		item.Note = "it only moves, and stays off until its earlier restore or import is completed"
 	case len(local) > 0 && len(h.PoolTraits()) > 0 && !ins.Encrypted():
 		// They may be newer than any backup, or gone with their pool. Only a person can tell.
-		op.Args.StayOff = true
-		item.Note = "it keeps its local disks in Ceph, and stays off: start it, or roll it back if they are lost"
+		err = conflict("its local disks are in Ceph: evacuate it if the pool has survived, or else %s", advice)
 	case m != nil:
 		op.Args.Restore, err = localRestore(ins, local, m)
 	case len(local) > 0:
@@ -247,6 +263,7 @@ func (r *rescue) evacuate(ctx context.Context, ins *instances.Instance, op insta
 			return err
 		}
 	}
+	op.Args.DataGiB = operation.DataGiB(r.rd, op.Kind, ins, op.Args.ImageID)
 	begun, err := commands.OperationCreate.Propose(ctx, r.core, &instances.OperationCreateRequest{Operation: op,
 		Migration: structs.MigrationID(nomadlike.NewUUID()), Admin: true, IfIndex: ins.ModifyIndex, Now: r.now()})
 	if err == nil && begun == "" {

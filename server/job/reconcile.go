@@ -214,6 +214,8 @@ func (s situation) heldBy() string {
 	case !own && (ins.Task == instances.TaskPoweringOff || ins.VM == instances.VMStopped && s.stoppedByUser()),
 		!own && ins.VM == instances.VMResized && ins.Power != instances.PowerRunning:
 		return wasStopped
+	case ins.Incomplete != nil && !s.busy():
+		return "the restore of its backup has broken off: complete that, or delete the instance"
 	case ins.Power != instances.PowerRunning && !s.busy() && s.Rival(s.rd) != nil:
 		return jobs.RivalReason(s.Rival(s.rd))
 	case (ins.VM == instances.VMStopped || ins.VM == instances.VMError) && !s.busy() && s.inDoubt():

@@ -29,6 +29,9 @@ func ReadsSaved(r state.Reader, id structs.InstanceBackupID) bool {
 	return volumeTable.First(r, "backup", string(id)) != nil
 }
 
+// BeingRestored reports whether a volume is being created from a disk in a backup target.
+func (v *Volume) BeingRestored() bool { return v.creating() && v.Jobs[0].Saved != nil }
+
 // Idle reports whether a volume has no work, so that BeginSave need not wait.
 func (v *Volume) Idle() bool {
 	return len(v.Jobs) == 0 && v.Move == nil && v.Migration != MigrationRunning
@@ -107,7 +110,7 @@ func Renew(tx *state.Txn, v *Volume, from *SavedDisk, sizeGiB int64, requestID s
 	v.Status, v.Migration = Creating, ""
 	v.SizeGiB, v.Unmeasured = max(v.SizeGiB, sizeGiB), false
 	v.NoData, v.RevertFailed = false, false
-	v.enqueue(Job{Kind: JobCreate, Saved: from, RequestID: requestID})
+	v.enqueue(Job{Kind: JobCreate, Saved: from, Zone: v.Zone, RequestID: requestID})
 	if err := schedule(tx, v, ""); err != nil {
 		return err
 	}

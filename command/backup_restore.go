@@ -169,7 +169,7 @@ func (c *backupRestore) finishVolume(ctx context.Context, q *request, restore ap
 	return q.print(restore, func(w io.Writer) { _, _ = fmt.Fprintf(w, "%s  %s\n", v.ID, printable(v.Name)) })
 }
 
-// awaitRestore waits for the operations of a restore, which may be a build or evacuation, the restore itself, and a start.
+// awaitRestore waits for the operations of a restore: a build or evacuation, the restore itself, and a start.
 func (q *request) awaitRestore(ctx context.Context, restore api.BackupRestore, label string) error {
 	p := startProgress(q.Err, q.Terminal)
 	defer p.Stop()

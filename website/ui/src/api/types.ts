@@ -764,6 +764,8 @@ export interface ImportRequest {
   zone?: string;
   /** checks the request, and creates nothing */
   dry_run?: boolean;
+  /** Origin is any text that stands for the source. An unfinished import continues only with the same one. */
+  origin?: string;
 }
 
 /** Import is an instance that cannot start before its disks have been sent. */
@@ -777,6 +779,9 @@ export interface Import {
   error: string;
   /** Session is set while the import is open. Another value means that chunks may have been lost. */
   session: string;
+  /** Busy, in the answer to an ImportRequest, says that an earlier request is still at work. Two senders would mix
+   * their chunks, so wait until the import has paused. */
+  busy?: boolean;
   /** TakesUEFIVariables is false without UEFI, and if the flavor requires secure boot. */
   takes_uefi_variables: boolean;
   /** ExpiresAt is the time at which a paused or failed import is deleted with its volumes. */

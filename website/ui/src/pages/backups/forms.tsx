@@ -16,8 +16,7 @@ import { inProject } from "../operations/recent";
 const backupsPath = "/v1/backups";
 
 /** "the backup of web from 2027-01-01 02:00:00". */
-export const titleOf = ({ source_name, created_at }: Backup) =>
-  `the backup of ${source_name} from ${date(created_at)}`;
+export const titleOf = ({ source_name, created_at }: Backup) => `the backup of ${source_name} from ${date(created_at)}`;
 
 export const TargetInput = ({ initial }: { initial?: string }) => (
   <Input label="Target" name="target" defaultValue={initial} hint="Empty is the cloud's default target." />

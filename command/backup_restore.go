@@ -16,7 +16,7 @@ import (
 func init() {
 	register(func() *definition {
 		c := &backupRestore{networks: keyValues{}}
-		return backupResource.command(definition{name: "restore", usage: "[options] -name NAME ID|-in-place ID|-volume NAME ID|-lost",
+		return backupResource.command(definition{name: "restore", usage: "[options] ID|-lost",
 			max: 1, synopsis: "Restore a backup", output: true, flags: c.flags, check: c.check,
 			prose: "With -name, creates an instance with a volume for each disk of the backup, and starts it. It " +
 				"gets the old addresses if they are free.\n\nWith -in-place, overwrites the disks of the stopped " +

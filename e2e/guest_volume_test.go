@@ -27,11 +27,7 @@ type volumeSite struct {
 
 func newVolumeSite(t *testing.T, configure ...func(*site)) *volumeSite {
 	t.Helper()
-	return volumeSiteOf(newSite(t, 1, 2, configure...))
-}
-
-func volumeSiteOf(f *site) *volumeSite {
-	f.t.Helper()
+	f := newSite(t, 1, 2, configure...)
 	r := &volumeSite{resident: &resident{site: f, s: f.stock(f.servers[0])}}
 	r.s.quick = true
 	r.key = f.prepareGuests(r.s)

@@ -3,7 +3,6 @@ package nomadlike
 import (
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -57,8 +56,6 @@ func EventConfig() event.Config {
 			{Table: "images", Keys: eventKeys},
 			{Table: "image_members", Keys: eventKeys},
 			{Table: "volume_snapshots", Keys: eventKeys},
-			{Table: "backups", Keys: eventKeys},
-			{Table: "backup_policies", Keys: eventKeys},
 			// Only notifications read the rest.
 			{Table: "keypairs"},
 			{Table: "flavors"},
@@ -94,10 +91,6 @@ func eventKeys(e event.Event) (project, id string) {
 		return string(v.ProjectID), v.Job
 	case *jobs.Run:
 		return string(v.ProjectID), v.Job
-	case *backups.Backup:
-		return string(v.ProjectID), v.SourceID
-	case *backups.Policy:
-		return string(v.ProjectID), ""
 	case *moves.Drain:
 		return "", string(v.HostID)
 	case *networks.Agent:

@@ -114,9 +114,6 @@ var optional = []string{
 	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector", "VolumeUsage",
 }
 
-// optionalInterfaces are the methods of the optional interfaces that this driver has.
-var optionalInterfaces = []string{driver.MethodResetLinks, driver.MethodProbeGuestAgent, driver.MethodOpenDisks}
-
 // Capabilities says what the driver can do on any host with its virt_type; what depends on the host is
 // in the fingerprint.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
@@ -129,7 +126,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		Name:         Name,
 		Version:      Version,
 		ImageFormats: []string{"qcow2", "raw"},
-		Methods:      slices.Concat(optional, optionalInterfaces),
+		Methods:      append(slices.Clone(optional), driver.MethodResetLinks, driver.MethodProbeGuestAgent),
 		InterfaceKinds: []driver.InterfaceKind{
 			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice,
 		},

@@ -195,7 +195,7 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 	if err != nil {
 		return 0, err
 	}
-	if info.Truncated() {
+	if info.Unsafe == errShort.Error() {
 		return 0, structs.Errorf(structs.KindInvalid, "The image data %s. Download or copy it again.", info.Unsafe)
 	}
 	if info.Unsafe != "" {
@@ -204,7 +204,9 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 				"creates one).",
 			info.Unsafe)
 	}
-	if !isPlainContainer(containerFormat) {
+	switch containerFormat {
+	case "", "bare", "ami", "aki", "ari":
+	default:
 		return 0, nil
 	}
 	if slices.Equal(info.Formats, []string{diskFormat}) {
@@ -233,9 +235,6 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 		"disk_format to %s, or upload data of the format %s.", found, diskFormat, found, diskFormat)
 }
 
-// isPlainContainer reports whether Glance's container format f means that the data is the disk itself.
-func isPlainContainer(f string) bool { return f == "" || f == "bare" || f == "ami" || IsBootFile(f) }
-
 // isRawClaim reports whether Glance's disk format f means plain bytes.
 func isRawClaim(f string) bool { return f == Raw || f == "ami" || f == "aki" || f == "ari" }
 
@@ -251,6 +250,3 @@ var (
 	bigEndian    = binary.BigEndian
 	littleEndian = binary.LittleEndian
 )
-
-// Truncated reports whether the image is unsafe because its end is missing.
-func (i Info) Truncated() bool { return i.Unsafe == errShort.Error() }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -233,10 +232,6 @@ func entityID(entity any) any {
 	case *volumes.Volume:
 		return v.ID
 	case *volumes.Snapshot:
-		return v.ID
-	case *backups.Backup:
-		return v.ID
-	case *backups.Policy:
 		return v.ID
 	}
 	return entity // a pointer, so that no event replaces another

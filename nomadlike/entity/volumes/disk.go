@@ -205,10 +205,7 @@ func InstanceStores(r state.Reader, ins structs.InstanceID) (names []string) {
 // UnreachableDisk returns a volume of an instance whose data no host that is up has, or "".
 func UnreachableDisk(r state.Reader, ins structs.InstanceID) structs.VolumeID {
 	for a := range InstanceDisks(r, ins) {
-		if a.External {
-			continue
-		}
-		if v := GetVolume(r, a.VolumeID); !v.Reachable(r) || v.BeingRestored() {
+		if !a.External && !GetVolume(r, a.VolumeID).Reachable(r) {
 			return a.VolumeID
 		}
 	}

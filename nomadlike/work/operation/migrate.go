@@ -133,7 +133,7 @@ var migrateTables = []Table{
 		Moves:         instances.MigrationEvacuation,
 		MigrationDone: instances.MigrationDone, FromDown: true,
 		Allow: Allow{VM: []instances.VMState{instances.VMActive, instances.VMStopped, instances.VMError}, AnyTask: true,
-			Launched: true, NoLock: true, Incomplete: true},
+			Launched: true, NoLock: true},
 		Steps: []Step{
 			{Name: instances.StepPlace, On: OnScheduler, Deadline: time.Minute, Retries: 1,
 				Task:      instances.TaskRebuilding,
@@ -155,13 +155,9 @@ var migrateTables = []Table{
 				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
 			}
 		},
-		Then: restoreIfAsked,
 		// As in Nova: the instance's host is down, and no other host runs it. An automatic
 		// evacuation leaves the instance as it is, so that it starts again when its host returns.
-		// So does one with a backup, which a job would otherwise replace before the next try.
-		Breaks: func(op *instances.Operation, _ instances.Outcome) bool {
-			return !op.Args.Automatic && op.Args.Restore == nil
-		},
+		Breaks: func(op *instances.Operation, _ instances.Outcome) bool { return !op.Args.Automatic },
 		Advice: "Evacuate it again once there is a host for it, or start its own host again; an administrator sees " +
 			"the cause.",
 	},

@@ -6,7 +6,6 @@ const pages = {
   m: "Images",
   n: "Networks",
   d: "Volumes",
-  b: "Backups",
   j: "Jobs",
   k: "Keys",
   p: "Project",

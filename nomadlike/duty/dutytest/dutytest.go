@@ -18,8 +18,9 @@ import (
 )
 
 // Fails runs a duty until the status has an error that contains text, and the metrics show the failure.
-// Fails stops the duty before it returns, but the duty's last request may still be on its way.
-// Use a lock or an atomic value to change the answers of a test server after the call.
+//
+// Fails stops the duty before it returns, but a fake server that the duty calls may still be handling a request.
+// If the test then changes a variable that the server's handler reads, it must use a lock or an atomic value.
 func Fails(t *testing.T, text string, run func(context.Context)) {
 	t.Helper()
 	runner := &duty.Runner{Logger: hclog.NewNullLogger()}

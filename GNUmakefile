@@ -19,7 +19,7 @@ DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
 # Packages whose tests run other projects' services.
-SERVICES := ./client/imagecache ./client/volume/ceph ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
+SERVICES := ./client/imagecache ./client/volume/ceph ./server/backup/target ./server/image/store/s3 ./server/metadata ./server/network/names ./server/notification
 # The drivers that are programs of their own.
 DRIVERS := $(addprefix ./,$(wildcard drivers/*/kilonova-driver-*))
 # The packages that have tests with the build tag aws.

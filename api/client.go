@@ -151,15 +151,16 @@ func list[T any](ctx context.Context, c *Client, path string, query url.Values, 
 
 // put sends in as JSON and decodes the JSON response into out.
 func (c *Client) put(ctx context.Context, path string, in, out any) error {
-	return c.putWith(ctx, path, nil, in, out)
+	return c.exchange(ctx, http.MethodPut, path, nil, in, out)
 }
 
-func (c *Client) putWith(ctx context.Context, path string, query url.Values, in, out any) error {
+// exchange is put with any method and query.
+func (c *Client) exchange(ctx context.Context, method, path string, query url.Values, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	response, err := c.do(ctx, http.MethodPut, path, query, body)
+	response, err := c.do(ctx, method, path, query, body)
 	if err != nil {
 		return err
 	}

@@ -184,7 +184,7 @@ func (c *Client) RunPlannedJob(ctx context.Context, spec *JobSpec, checkIndex st
 
 // putJob sends a spec to a path below its job. An older server gets it without its source, unless that hides values.
 func (c *Client) putJob(ctx context.Context, path string, query url.Values, spec *JobSpec, out any) error {
-	err := c.putWith(ctx, jobPath(spec.Name)+path, query, spec, out)
+	err := c.exchange(ctx, http.MethodPut, jobPath(spec.Name)+path, query, spec, out)
 	unknown := IsStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "'source' was unexpected")
 	if spec.Source == nil || !unknown {
 		return err

@@ -89,7 +89,7 @@ func (c *Client) CancelRollout(ctx context.Context, name string, purge bool) err
 
 // PlanJobWithCopies is PlanJob as if the images that the client's region lacks had been copied from the region from.
 func (c *Client) PlanJobWithCopies(ctx context.Context, spec *JobSpec, from string) (p JobPlan, err error) {
-	err = c.putWith(ctx, jobPath(spec.Name)+"/plan", url.Values{"images_from": {from}}, spec, &p)
+	err = c.exchange(ctx, http.MethodPut, jobPath(spec.Name)+"/plan", url.Values{"images_from": {from}}, spec, &p)
 	return p, err
 }
 
@@ -97,6 +97,7 @@ func (c *Client) PlanJobWithCopies(ctx context.Context, spec *JobSpec, from stri
 // repeated.
 func (c *Client) RunMarkedJob(ctx context.Context, spec *JobSpec, checkIndex string, m RolloutMark) (j Job, err error) {
 	mark := strings.Join(append([]string{m.ID, m.Region}, m.Regions...), "@")
-	err = c.putWith(ctx, jobPath(spec.Name), url.Values{"check_index": {checkIndex}, "rollout": {mark}}, spec, &j)
+	err = c.exchange(ctx, http.MethodPut, jobPath(spec.Name), url.Values{"check_index": {checkIndex},
+		"rollout": {mark}}, spec, &j)
 	return j, err
 }

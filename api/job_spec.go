@@ -54,6 +54,7 @@ type GroupSpec struct {
 	Tags        []string          `json:"tags,omitempty" hcl:"tags,optional"`
 	ConfigDrive bool              `json:"config_drive,omitempty" hcl:"config_drive,optional"`
 	RootVolume  int64             `json:"root_volume,omitempty" hcl:"root_volume,optional"` // in GiB
+	Backup      string            `json:"backup,omitempty" hcl:"backup,optional"`           // name of a backup policy
 	After       []string          `json:"after,omitempty" hcl:"after,optional"`
 	Networks    []NetworkSpec     `json:"networks,omitempty" hcl:"network,block"`
 	Volumes     []VolumeSpec      `json:"volumes,omitempty" hcl:"volume,block"`

@@ -30,7 +30,7 @@ type PlanVolume struct {
 	VolumeID string `json:"volume_id,omitempty"`
 	SizeGiB  int64  `json:"size_gib,omitempty"`
 	Type     string `json:"type,omitempty"`
-	Boot     bool   `json:"boot,omitempty"` // the root disk; a new one gets the image
+	Boot     bool   `json:"boot,omitempty"` // the root disk; a new one gets the image, if any
 }
 
 // AddHosts describes empty hosts that are like an existing one.

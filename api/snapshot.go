@@ -35,9 +35,7 @@ type RestoreOptions struct {
 	AllowAuthority    bool // it takes the authoritative region of a federation back
 }
 
-// RestoreSnapshotWith is RestoreSnapshot with a choice of risks.
-func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passphrase string,
-	o RestoreOptions) (uint64, error) {
+func (o RestoreOptions) query() url.Values {
 	query := url.Values{}
 	for name, set := range map[string]bool{"force": o.Force, "allow_running": o.AllowRunning,
 		"allow_other_cluster": o.AllowOtherCluster, "allow_authority": o.AllowAuthority} {
@@ -45,7 +43,13 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passp
 			query.Set(name, "true")
 		}
 	}
-	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodPut, snapshotPath, query, snapshot)
+	return query
+}
+
+// RestoreSnapshotWith is RestoreSnapshot with a choice of risks.
+func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passphrase string,
+	o RestoreOptions) (uint64, error) {
+	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodPut, snapshotPath, o.query(), snapshot)
 	if err != nil {
 		return 0, err
 	}
@@ -58,7 +62,7 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passp
 
 // bodyType returns the media type of the request bodies for a path.
 func bodyType(path string) string {
-	if path == snapshotPath {
+	if path == snapshotPath || isChunkPath(path) {
 		return "application/octet-stream"
 	}
 	return "application/json"

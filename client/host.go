@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/backup"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/client/program"
@@ -31,6 +32,7 @@ type Host struct {
 	stop    context.CancelFunc
 	driver  driver.Driver
 	runner  *runner.Runner
+	mover   *backup.Mover
 	lease   *hostLease
 	volumes *volume.Agent
 	// At most one of network and switches is set.
@@ -87,6 +89,7 @@ func newHost(c *Client, cfg HostConfig) *Host {
 	h := &Host{c: c, cfg: cfg, reserved: cfg.Reserved, kick: make(chan struct{}, 1), compare: make(chan struct{}, 1),
 		out: outbox{wake: make(chan struct{}, 1)}, askCaps: true, lease: newHostLease()}
 	h.volumes = volume.New(volume.Config{HostID: cfg.ID, Upload: h.upload, Scratch: c.cfg.Scratch,
+		Backups: backup.NewMover(nil, &backupServers{h: h}),
 		Image: func(ctx context.Context, img *images.Image, formats []string) (*driver.Image, func(), error) {
 			return c.cfg.Images.Get(ctx, img, formats)
 		}, Logger: c.logger.With("host", cfg.Name)})
@@ -106,12 +109,14 @@ func (h *Host) setDriver(d driver.Driver) {
 		HardwareNotes: h.hardwareNotes(),
 		Fetch:         h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
 		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon, InterfacesFile: h.interfacesFile}
+	cfg.Backups = backup.NewMover(d, &backupServers{h: h})
 	if h.c.cfg.ConfigDrives != "" {
 		cfg.ConfigDrives = configDrives{h}
 	}
 	r := runner.New(cfg)
 	h.mu.Lock()
 	h.driver, h.runner = d, r
+	h.mover = cfg.Backups
 	h.mu.Unlock()
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 	"github.com/posener/complete"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
 
@@ -32,8 +33,9 @@ func init() {
 			prose: "Creates an image from SOURCE: a file, - for stdin, an http or https URL, or the short name of " +
 				"a distribution. Only a short name needs no NAME. The short names are " +
 				strings.Join(distributionNames(), ", ") + ".\n\n" +
-				"The command unpacks gzip, xz, bzip2 and zstd while it uploads. It refuses archives, web pages, " +
-				"empty and truncated files. If it fails or is interrupted, it leaves no image.",
+				"The command unpacks gzip, xz, bzip2 and zstd while it uploads, and takes the only disk from an " +
+				"OVA, tar or zip archive. It refuses other archives, web pages, empty and truncated files. If it " +
+				"fails or is interrupted, it leaves no image.",
 		}
 	})
 }
@@ -115,6 +117,13 @@ func (c *imageCreate) create(ctx context.Context, s *session, name, source strin
 		return nil, err
 	}
 	defer disk.close()
+	if disk.member != nil {
+		s.notef("The image gets the disk %q of the archive, and none of the machine's settings.", disk.member.name)
+	}
+	if disk.unfamiliar && disk.format == inspect.Raw {
+		s.notef("Warning: %s begins with no partition table or common file system, so it may not boot. It is "+
+			"uploaded as raw.", disk.name)
+	}
 	connection, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -166,8 +175,8 @@ func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient,
 	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
 	doing := "uploading"
-	if d.compression != "" {
-		doing = "unpacking " + d.compression + " and uploading"
+	if len(d.packers) > 0 {
+		doing = "unpacking " + d.packing() + " and uploading"
 	}
 	p.Say("reading %s", d.name)
 	shown := int64(-1)

@@ -12,6 +12,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/klauspost/compress/gzip"
@@ -24,25 +25,28 @@ import (
 // disk is the unpacked data of a source.
 type disk struct {
 	*source
-	format      string
-	compression string    // "" for none
-	sum         *checksum // of the source; may be nil
-	least       int64     // bytes that the disk has at least, by its headers
-	limit       int64     // bytes that the cloud accepts
-	size        int64     // bytes that copyTo has written
-	trailer     bool      // copyTo has skipped bytes after the last gzip member
-	cancel      context.CancelCauseFunc
+	format     string
+	packers    []string  // the compressions and the archive around the disk, the outermost first
+	member     *member   // the disk's file in an archive; may be nil
+	unfamiliar bool      // the disk is raw only because nothing in it is known
+	sum        *checksum // of the source; may be nil
+	least      int64     // bytes that the disk has at least, by its headers
+	limit      int64     // bytes that the cloud accepts
+	size       int64     // bytes that copyTo has written
+	trailer    bool      // copyTo has skipped bytes after the last gzip member
+	cancel     context.CancelCauseFunc
 
 	packed   *sourceReader
 	data     io.Reader
-	complete int64 // a disk with fewer bytes is truncated
-	release  func()
+	complete int64        // a disk with fewer bytes is truncated
+	finish   func() error // reads what follows the disk in an archive; may be nil
+	releases []func()
 }
 
 // openDisk opens a source and refuses it if its beginning is not that of a disk. format and sum are
 // the values of -disk-format and -checksum. The caller closes the disk.
 func openDisk(ctx context.Context, name string, stdin io.Reader, format, sum string) (_ *disk, err error) {
-	d := &disk{format: strings.ToLower(format), limit: math.MaxInt64, release: func() {}}
+	d := &disk{format: strings.ToLower(format), limit: math.MaxInt64}
 	ctx, d.cancel = context.WithCancelCause(ctx)
 	defer func() {
 		if err != nil {
@@ -61,32 +65,60 @@ func openDisk(ctx context.Context, name string, stdin io.Reader, format, sum str
 	}
 	d.data = d.packed
 	head, err := d.peek()
-	// A guest's kernel unpacks itself and its ramdisk.
-	if err == nil && d.format != "aki" && d.format != "ari" && inspect.Format(head) == inspect.Raw {
-		head, err = d.unpack(head)
-	}
 	if err != nil {
 		return nil, d.readError(err)
+	}
+	if inspect.IsBootFile(d.format) || inspect.Format(head) != inspect.Raw {
+		return d, d.identify(head)
+	}
+	head, err = d.unpack(head, d.packed)
+	if err != nil {
+		return nil, d.readError(err)
+	}
+	if d.wantsMember(head) {
+		head, err = d.extract(head)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return d, d.identify(head)
 }
 
 func (d *disk) close() {
 	d.cancel(nil)
-	d.release()
+	for _, release := range d.releases {
+		release()
+	}
 }
 
+// isPlainFile reports whether the data is that of a regular file, which can be read in any order.
+func (d *disk) isPlainFile() bool { return d.file != nil && len(d.packers) == 0 }
+
+// isCalledRaw reports whether the user has named a format that stands for plain bytes.
+func (d *disk) isCalledRaw() bool {
+	return d.format == inspect.Raw || d.format == "ami" || inspect.IsBootFile(d.format)
+}
+
+// packing names the packers, such as "gzip and tar".
+func (d *disk) packing() string { return strings.Join(d.packers, " and ") }
+
 // peek returns the beginning of the data without consuming it.
-func (d *disk) peek() ([]byte, error) {
-	head, err := io.ReadAll(io.LimitReader(d.data, inspect.HeadSize))
-	d.data = io.MultiReader(bytes.NewReader(head), d.data)
+func (d *disk) peek() (head []byte, err error) {
+	head, d.data, err = peek(d.data)
 	return head, err
 }
 
-// unpack puts a decompressor before the data if it needs one, and returns the new beginning.
-func (d *disk) unpack(head []byte) (_ []byte, err error) {
-	packed := bufio.NewReaderSize(d.data, 1<<20)
-	switch d.compression = inspect.Compression(head); d.compression {
+// peek returns the beginning of r, and a reader of all of it.
+func peek(r io.Reader) (head []byte, all io.Reader, err error) {
+	head, err = io.ReadAll(io.LimitReader(r, inspect.HeadSize))
+	return head, io.MultiReader(bytes.NewReader(head), r), err
+}
+
+// unpack puts a decompressor before the data if it needs one, and returns the new beginning. The data
+// comes from input, which is the source or a member of its archive.
+func (d *disk) unpack(head []byte, input *sourceReader) (_ []byte, err error) {
+	compression, packed := inspect.Compression(head), bufio.NewReaderSize(d.data, 1<<20)
+	switch compression {
 	case inspect.Gzip:
 		d.data, err = gzip.NewReader(packed)
 		d.data = &gzipMembers{d.data, packed, &d.trailer}
@@ -94,23 +126,23 @@ func (d *disk) unpack(head []byte) (_ []byte, err error) {
 		d.data = bzip2.NewReader(packed)
 	case inspect.XZ:
 		d.data, err = xz.NewReader(packed)
-		d.data = io.MultiReader(d.data, xzFooter{d.packed})
-		if d.file != nil {
+		d.data = io.MultiReader(d.data, xzFooter{input})
+		if d.isPlainFile() {
 			d.least = xzSize(d.file, d.total)
 		}
 	case inspect.Zstd:
 		var z *zstd.Decoder // without goroutines, which would share the source with copyTo
 		z, err = zstd.NewReader(packed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(1<<31))
 		if err == nil {
-			d.data, d.release = z, z.Close
+			d.data, d.releases = z, append(d.releases, z.Close)
 		}
 		if h := new(zstd.Header); h.Decode(head) == nil && h.HasFCS {
 			d.least = int64(min(h.FrameContentSize, math.MaxInt64))
 		}
 	default:
-		d.compression = ""
 		return head, nil
 	}
+	d.packers = append(d.packers, compression)
 	if err != nil {
 		return nil, err
 	}
@@ -159,20 +191,24 @@ func xzSize(file *os.File, size int64) (unpacked int64) {
 // stands for plain bytes.
 func (d *disk) identify(head []byte) error {
 	found, name := inspect.Format(head), strings.ToLower(d.fileName)
-	if d.compression == "" {
+	if d.member != nil {
+		name = strings.ToLower(d.member.name)
+	}
+	if len(d.packers) == 0 {
 		d.least = max(d.least, d.total)
 	}
-	if d.format != inspect.Raw && d.format != "ami" && d.format != "aki" && d.format != "ari" {
+	d.unfamiliar = d.format == "" && found == inspect.Raw && !inspect.HasLayout(head)
+	if !d.isCalledRaw() {
 		if what, remedy := inspect.NoDisk(head); found == inspect.Raw && what != "" {
-			if d.compression != "" {
-				what += " inside " + d.compression
+			if len(d.packers) > 0 {
+				what += " inside " + d.packing()
 			}
 			return fmt.Errorf("%s is %s, not a disk image: %s", d.name, what, remedy)
 		}
 		d.complete = inspect.LeastSize(head)
 		d.least = max(d.least, d.complete)
 	}
-	if d.file != nil && d.compression == "" { // all of it can be checked before the upload
+	if d.isPlainFile() { // all of it can be checked before the upload
 		info, err := inspect.Inspect(d.file, d.total)
 		if err != nil {
 			return err
@@ -222,9 +258,14 @@ func (d *disk) copyTo(w io.Writer, progress func(read int64)) error {
 		if _, err := w.Write(buffer[:n]); err != nil {
 			return err
 		}
-		progress(d.packed.count)
+		progress(d.position())
 		if err != nil {
 			break
+		}
+	}
+	if d.finish != nil {
+		if err := d.finish(); err != nil {
+			return err
 		}
 	}
 	if d.packed.err != nil { // a decompressor may take it for the end
@@ -236,15 +277,28 @@ func (d *disk) copyTo(w io.Writer, progress func(read int64)) error {
 	return d.sum.verify(d.name)
 }
 
-// readError names the cause of a failed read: the source, or its compressed data.
+// position returns how many bytes of the source are done. A zip archive is not read through d.packed.
+func (d *disk) position() int64 {
+	if !slices.Contains(d.packers, inspect.Zip) {
+		return d.packed.count
+	}
+	share := float64(d.size) / float64(max(d.size, d.member.size, 1))
+	return int64(share * float64(cmp.Or(d.total, d.packed.count)))
+}
+
+// readError names the cause of a failed read: the source, or its packed data. It returns nil for nil.
 func (d *disk) readError(err error) error {
 	switch {
+	case err == nil:
+		return nil
 	case d.packed.err != nil:
 		return d.packed.err
+	case errors.Is(err, errZipMethod):
+		return fmt.Errorf("%s %w", d.name, err)
 	case errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF):
-		return fmt.Errorf("%s is truncated: its %s data ends too early", d.name, d.compression)
+		return fmt.Errorf("%s is truncated: its %s data ends too early", d.name, d.packing())
 	}
-	return fmt.Errorf("%s is damaged or truncated: cannot unpack %s: %w", d.name, d.compression, err)
+	return fmt.Errorf("%s is damaged or truncated: cannot unpack %s: %w", d.name, d.packing(), err)
 }
 
 const xzEnd = "YZ"

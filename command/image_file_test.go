@@ -1,7 +1,6 @@
 package command
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"crypto/md5"
@@ -135,12 +134,8 @@ func TestDiskIsUnpacked(t *testing.T) {
 
 func TestDiskIsRefused(t *testing.T) {
 	t.Parallel()
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
-	require.NoError(t, w.WriteHeader(&tar.Header{Name: "disk.ovf"}))
-	require.NoError(t, w.Close())
-	for cause, data := range map[string][]byte{"is empty": {}, "is a tar archive": archive.Bytes(),
-		"is a zip archive": []byte("PK\x03\x04\x14\x00"), "is compressed with lz4": []byte("\x04\x22\x4d\x18\x00"),
+	for cause, data := range map[string][]byte{"is empty": {}, "is a tar archive": tarOf(t, packedFile{name: "init"}),
+		"is a 7z archive": []byte("7z\xbc\xaf\x27\x1c"), "is compressed with lz4": []byte("\x04\x22\x4d\x18\x00"),
 		"is an HTML page": []byte("\ufeff\r\n<!DOCTYPE html><title>Not Found</title>"),
 		"is text":         []byte(`{"error": "expired"}`), "is truncated: the disk has 1048576 bytes": rawDisk(2)} {
 		for _, file := range [][]byte{data, pack(t, "xz", data)} {

@@ -147,6 +147,11 @@ func sayNext(s *session, conf *config.Config) {
 		fmt.Fprintf(s.Out, "The dashboard is at %s/ui. For a link that logs in:\n\n  kilonova ui\n\n",
 			apiURL(conf, conf.HTTP.Advertise))
 	}
+	if backup := &conf.Server.Backup; backup.Local && backup.DefaultTarget == "" {
+		local := conf.LocalBackupTarget()
+		fmt.Fprintf(s.Out, "'kilonova backup create' writes to %s. That is not off-site: these backups are lost\n"+
+			"with this machine. Their passphrase is in %s.\n\n", local.Dir, local.PassphraseFile)
+	}
 	fmt.Fprintf(s.Out, `To prove that guests, networks and volumes work on each host, once the cloud has an image:
 
   kilonova operator selftest

@@ -18,10 +18,13 @@ func planRequest(o *servers.CreateOpts, key string) api.PlanRequest {
 	for _, n := range listed {
 		request.NetworkIDs = append(request.NetworkIDs, n.UUID)
 	}
-	for _, root := range o.BlockDevice {
-		volume := api.PlanVolume{VolumeID: root.UUID, SizeGiB: int64(root.VolumeSize), Boot: true}
-		if root.SourceType == servers.SourceImage {
-			request.ImageID, volume.VolumeID = root.UUID, ""
+	for _, d := range o.BlockDevice {
+		volume := api.PlanVolume{SizeGiB: int64(d.VolumeSize), Boot: d.BootIndex == 0}
+		switch {
+		case d.SourceType == servers.SourceVolume:
+			volume.VolumeID = d.UUID
+		case volume.Boot:
+			request.ImageID = d.UUID
 		}
 		request.Volumes = append(request.Volumes, volume)
 	}

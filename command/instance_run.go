@@ -26,7 +26,8 @@ func init() {
 			flags: c.flags, run: c.run,
 			prose: "Creates an instance and waits until it is ACTIVE. It shows the steps on the way, and fails " +
 				"with the reason if the instance cannot be built. An interrupt ends only the waiting, not " +
-				"the build. With -region any, it takes the cloud's region if that has room, and else another one.",
+				"the build. With -region any, it takes the cloud's region if that has room, and else another one." +
+				"\n\nTo install a system from an ISO image, give -cdrom and -root-volume instead of -image.",
 		}
 	})
 }
@@ -38,7 +39,7 @@ type instanceRun struct {
 	rootGiB, count              int
 	onPartition                 string
 	networks, groups, trusted   texts
-	tags                        texts
+	tags, cdroms                texts
 	metadata                    keyValues
 	configDrive, detach, dryRun bool
 }
@@ -62,7 +63,9 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 	c.userData.register(set)
 	set.StringVar(&c.serverGroup, "server-group", "", "Name or id of the server `GROUP` to join")
 	set.IntVar(&c.rootGiB, "root-volume", 0, "Put the root disk on a new volume of this size in `GIB`, which outlives "+
-		"the instance")
+		"the instance. With -cdrom instead of -image it is blank")
+	set.Var(&c.cdroms, "cdrom", "Add a CD drive with this ISO `IMAGE`. It boots if the root disk does not. May be "+
+		"given several times")
 	set.StringVar(&c.volume, "volume", "", "Boot from this `VOLUME` instead of -image")
 	set.Var(&c.trusted, "trusted-certificate", "Demand a signature of the image by this `CERTIFICATE`, or by one "+
 		"that it has issued. May be given several times")
@@ -78,12 +81,8 @@ func (c *instanceRun) flags(set *flag.FlagSet) {
 // prepare checks the flags, connects, and returns the request for the Compute API.
 func (c *instanceRun) prepare(ctx context.Context, s *session,
 	name string) (*connection, *gophercloud.ServiceClient, *servers.CreateOpts, error) {
-	if c.flavor == "" || c.image+c.volume == "" {
-		return nil, nil, nil, usagef(
-			"missing -flavor or -image; `kilonova flavor list` and `kilonova image list` list them")
-	}
-	if c.volume != "" && (c.image != "" || c.rootGiB != 0) {
-		return nil, nil, nil, usagef("-volume conflicts with -image and -root-volume")
+	if err := c.checkDisks(); err != nil {
+		return nil, nil, nil, err
 	}
 	for _, word := range []string{"none", "auto"} {
 		if len(c.networks) > 1 && slices.Contains(c.networks, word) {
@@ -178,7 +177,7 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 	if err != nil {
 		return nil, err
 	}
-	image, devices, err := c.rootDisk(ctx, connection)
+	image, devices, err := c.disks(ctx, s, connection)
 	if err != nil {
 		return nil, err
 	}
@@ -210,29 +209,6 @@ func (c *instanceRun) options(ctx context.Context, s *session, connection *conne
 		options.ConfigDrive = &c.configDrive
 	}
 	return &options, nil
-}
-
-// rootDisk returns the id of the image for a local root disk, or else the volume to boot from.
-func (c *instanceRun) rootDisk(ctx context.Context, connection *connection) (string, []servers.BlockDevice, error) {
-	root := servers.BlockDevice{SourceType: servers.SourceVolume, DestinationType: servers.DestinationVolume}
-	if c.volume != "" {
-		id, err := connection.idOf(ctx, volumeResource, c.volume)
-		root.UUID = id
-		return "", []servers.BlockDevice{root}, err
-	}
-	glance, err := connection.image()
-	if err != nil {
-		return "", nil, err
-	}
-	image, err := findActiveImage(ctx, glance, c.image)
-	if err != nil {
-		return "", nil, err
-	}
-	if c.rootGiB == 0 {
-		return image.ID, nil, nil
-	}
-	root.SourceType, root.UUID, root.VolumeSize = servers.SourceImage, image.ID, c.rootGiB
-	return "", []servers.BlockDevice{root}, nil
 }
 
 // chooseNetworks returns the networks for the Compute API: a list, "auto" or "none".

@@ -22,13 +22,7 @@ func init() {
 				"changes nothing. There is no confirmation. For administrators.",
 			flags: func(set *flag.FlagSet) {
 				p.register(set)
-				set.BoolVar(&options.AllowRunning, "allow-running", false,
-					"Restore it even if it has running operations, most of which then fail")
-				set.BoolVar(&options.AllowOtherCluster, "allow-other-cluster", false,
-					"Restore it even if it replaces the instances of another cluster")
-				set.BoolVar(&options.AllowAuthority, "allow-authority", false,
-					"Restore it even if it takes the users and projects of the authoritative region back")
-				set.BoolVar(&options.Force, "force", false, "The same as all three -allow flags")
+				restoreFlags(set, &options)
 			},
 			run: func(ctx context.Context, s *session, args []string) error {
 				passphrase, err := p.read()
@@ -55,4 +49,15 @@ func init() {
 			},
 		}
 	})
+}
+
+// restoreFlags adds the flags that accept the risks of a restore of the state.
+func restoreFlags(set *flag.FlagSet, options *api.RestoreOptions) {
+	set.BoolVar(&options.AllowRunning, "allow-running", false,
+		"Restore it even if it has running operations, most of which then fail")
+	set.BoolVar(&options.AllowOtherCluster, "allow-other-cluster", false,
+		"Restore it even if it replaces the instances of another cluster")
+	set.BoolVar(&options.AllowAuthority, "allow-authority", false,
+		"Restore it even if it takes the users and projects of the authoritative region back")
+	set.BoolVar(&options.Force, "force", false, "The same as -allow-running, -allow-other-cluster and -allow-authority")
 }

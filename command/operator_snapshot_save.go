@@ -18,7 +18,8 @@ func init() {
 			synopsis: "Save the cluster's state to a file", agent: true, min: 1, max: 1,
 			prose: "Saves the state with all acknowledged changes, through any server. FILE is replaced only " +
 				"after the checksum was verified. It also has the servers' keys, and is encrypted with the " +
-				"passphrase. Image data and the disks of guests are not included. For administrators.",
+				"passphrase. Images, objects and the disks of guests are not included: `kilonova backup policy set " +
+				"-all-projects` has these too. For administrators.",
 			flags: p.register,
 			run: func(ctx context.Context, s *session, args []string) error {
 				return saveSnapshot(ctx, s, args[0], p)

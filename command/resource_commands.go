@@ -110,7 +110,7 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 // listCommand returns `WORD list`.
 func listCommand[V any](r *resource, prose string) *definition {
 	var allProjects bool
-	d := definition{name: "list", synopsis: "List " + r.noun + "s", prose: prose, output: true}
+	d := definition{name: "list", synopsis: "List " + r.plural(), prose: prose, output: true}
 	if r.ofProject || r.allProjects != nil {
 		d.flags = func(set *flag.FlagSet) { allProjectsFlag(set, r, &allProjects) }
 	}
@@ -137,7 +137,7 @@ func (q *request) enrich(ctx context.Context, r *resource, items ...record) erro
 }
 
 func allProjectsFlag(set *flag.FlagSet, r *resource, value *bool) {
-	set.BoolVar(value, "all-projects", false, "List "+r.noun+"s of all projects; for administrators")
+	set.BoolVar(value, "all-projects", false, "List "+r.plural()+" of all projects; for administrators")
 }
 
 // statusCommand returns `WORD status`.
@@ -191,7 +191,7 @@ func (s *session) warnOfNamesakes(ctx context.Context, r *resource, in *service,
 
 // deleteCommand returns `WORD delete`. remove replaces the plain request, if it is not nil.
 func deleteCommand(r *resource, prose string, remove func(context.Context, *request, record) error) *definition {
-	d := definition{name: "delete", usage: "[options] ID|NAME...", synopsis: "Delete " + r.noun + "s", min: 1, max: -1,
+	d := definition{name: "delete", usage: "[options] ID|NAME...", synopsis: "Delete " + r.plural(), min: 1, max: -1,
 		prose: prose + " There is no confirmation."}
 	if remove == nil {
 		remove = func(ctx context.Context, q *request, item record) error { return r.remove(ctx, q.in, item) }
@@ -206,6 +206,13 @@ func deleteCommand(r *resource, prose string, remove func(context.Context, *requ
 			return err
 		})
 	})
+}
+
+func (r *resource) plural() string {
+	if stem, ok := strings.CutSuffix(r.noun, "cy"); ok {
+		return stem + "cies"
+	}
+	return r.noun + "s"
 }
 
 func withArticle(noun string) string {

@@ -23,14 +23,14 @@ type guide struct {
 	blocks []string
 }
 
-// newGuide starts a cluster with one client and one instance, and returns the id of its image.
-func newGuide(t *testing.T, heading string) (g *guide, image string) {
+// newGuide starts a cluster with one client and one instance.
+func newGuide(t *testing.T, heading string) *guide {
 	page, err := os.ReadFile("../website/docs/recovery.md")
 	require.NoError(t, err)
 	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
 	require.True(t, found)
 	section, _, _ = strings.Cut(section, "\n## ")
-	g, image = startGuide(t, fleetSpec{clients: 1, lease: time.Minute,
+	g, _ := startGuide(t, fleetSpec{clients: 1, lease: time.Minute,
 		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
 		clientFile:  func(int) string { return "" }})
 	for i, part := range strings.Split(section, "```\n") {
@@ -38,22 +38,27 @@ func newGuide(t *testing.T, heading string) (g *guide, image string) {
 			g.blocks = append(g.blocks, part)
 		}
 	}
-	return g, image
+	return g
 }
 
 // startGuide starts a cluster with one instance, and returns the id of its image.
 func startGuide(t *testing.T, spec fleetSpec) (g *guide, image string) {
 	spec.server += steadyLeader
-	g = &guide{dir: t.TempDir(), fleet: spec.start(t)}
+	g = guideOf(spec.start(t))
+	image, _ = g.prepare(g.cloud, []byte("image data"))
+	g.boot(g.servers[0], "kept")
+	return g, image
+}
+
+func guideOf(f *fleet) *guide {
+	t, g := f.t, &guide{dir: f.t.TempDir(), fleet: f}
 	bin, err := binary()
 	require.NoError(t, err)
 	require.NoError(t, os.Symlink(bin, filepath.Join(g.dir, "kilonova")))
 	require.NoError(t, os.WriteFile(filepath.Join(g.dir, "admin.openrc"), fmt.Appendf(nil,
 		"export OS_AUTH_URL=%s/identity/v3 OS_USERNAME=admin OS_PASSWORD='%s' OS_PROJECT_NAME=admin "+
 			"OS_USER_DOMAIN_NAME=Default OS_PROJECT_DOMAIN_NAME=Default\n", g.servers[0].url(), g.password), 0o600))
-	image, _ = g.prepare(g.cloud, []byte("image data"))
-	g.boot(g.servers[0], "kept")
-	return g, image
+	return g
 }
 
 // try runs a script as the administrator on the machine of a.
@@ -123,7 +128,7 @@ func (g *guide) awaitRegistrations(n int) {
 
 func TestGuideBackupAndRestore(t *testing.T) {
 	t.Parallel()
-	g, image := newGuide(t, "Backup and restore")
+	g := newGuide(t, "Backup and restore")
 	follower := g.follower()
 	g.await(follower, "kilonova instance status kept")
 	g.run(follower, "install -m 644 /dev/null /backup/kilonova.snap")
@@ -131,7 +136,6 @@ func TestGuideBackupAndRestore(t *testing.T) {
 	g.next(follower) // passphrase
 	g.next(follower) // save
 	require.Equal(t, "600\n", g.run(follower, "stat -c %a /backup/kilonova.snap"))
-	g.next(g.servers[0]) // archive the images on the server that took the upload
 
 	g.clients[0].restart() // its session is now newer than the backup
 	g.awaitRegistrations(1)
@@ -160,21 +164,16 @@ func TestGuideBackupAndRestore(t *testing.T) {
 		return err == nil
 	}, time.Minute, 30*time.Millisecond)
 	g.next(fresh) // restore
-	g.next(fresh) // unpack the images
 	g.next(fresh) // join
 	require.Empty(t, g.blocks)
 	g.awaitRegistrations(3)
 	g.run(fresh, "kilonova instance stop kept")
 	g.boot(fresh, "on-new-servers")
-	c := login(t, fresh.url(), "admin", g.password, "admin")
-	data, err := c.send(http.MethodGet, c.image.ServiceURL("images", image, "file"), "")
-	require.NoError(t, err)
-	require.Equal(t, "image data", string(data))
 }
 
 func TestGuideLostQuorum(t *testing.T) {
 	t.Parallel()
-	g, _ := newGuide(t, "Lost quorum")
+	g := newGuide(t, "Lost quorum")
 	survivor, lost := g.servers[0], g.servers[1:]
 	for _, a := range lost {
 		a.kill()

@@ -27,7 +27,11 @@ type volumeSite struct {
 
 func newVolumeSite(t *testing.T, configure ...func(*site)) *volumeSite {
 	t.Helper()
-	f := newSite(t, 1, 2, configure...)
+	return volumeSiteOf(newSite(t, 1, 2, configure...))
+}
+
+func volumeSiteOf(f *site) *volumeSite {
+	f.t.Helper()
 	r := &volumeSite{resident: &resident{site: f, s: f.stock(f.servers[0])}}
 	r.s.quick = true
 	r.key = f.prepareGuests(r.s)

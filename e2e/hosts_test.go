@@ -93,7 +93,7 @@ func newSite(t *testing.T, servers, hosts int, configure ...func(*site)) *site {
 	t.Helper()
 	w := newWire(t)
 	f := &fleet{t: t, net: w.net}
-	join := fmt.Sprintf("encrypt = %q\n retry_join = [%q]\n retry_interval = \"200ms\"\n", gossipKey, w.outside())
+	join := w.join()
 	for i := 1; i <= servers; i++ {
 		address := w.outside()
 		if i > 1 {
@@ -104,11 +104,34 @@ func newSite(t *testing.T, servers, hosts int, configure ...func(*site)) *site {
 			"true\n bootstrap_expect = %d\n lease_ttl = \"20s\"\n heartbeat_interval = \"1s\"\n %s}\n", servers, join)))
 	}
 	for i := 1; i <= hosts; i++ {
-		space, state := w.addHost(i), shortDir(t)
-		t.Cleanup(func() { removeMounts(state) })
-		address := fmt.Sprintf("%s.%d", w.net, i)
-		virt := w.startLibvirtd(space, address)
-		a := f.config(fmt.Sprint("host-", i), address, fmt.Sprintf(`client {
+		f.clients = append(f.clients, (&site{f, w}).newHost(i))
+	}
+	for _, change := range configure {
+		change(&site{f, w})
+	}
+	for _, a := range append(f.servers, f.clients...) {
+		a.start()
+	}
+	f.bootstrap()
+	f.cloud = login(t, f.servers[0].url(), "admin", f.password, "admin")
+	f.waitHosts(len(f.clients))
+	return &site{f, w}
+}
+
+// join returns the lines with which an agent finds the first server.
+func (w *wire) join() string {
+	return fmt.Sprintf("encrypt = %q\n retry_join = [%q]\n retry_interval = \"200ms\"\n", gossipKey, w.outside())
+}
+
+// newHost makes a host with its libvirtd, and returns its agent, which has not started.
+func (f *site) newHost(i int) *agent {
+	t, w := f.t, f.wire
+	join := w.join()
+	space, state := w.addHost(i), shortDir(t)
+	t.Cleanup(func() { removeMounts(state) })
+	address := fmt.Sprintf("%s.%d", w.net, i)
+	virt := w.startLibvirtd(space, address)
+	a := f.config(fmt.Sprint("host-", i), address, fmt.Sprintf(`client {
  enabled = true
  drivers = ["libvirt"]
  state_dir = %q
@@ -128,19 +151,8 @@ plugin "libvirt" {
  }
 }
 `, state, providerNetwork, hostBridge, filepath.Join(state, "run"), join, virt.socket, virt.instances))
-		a.space, a.state, a.virt = space, state, virt
-		f.clients = append(f.clients, a)
-	}
-	for _, change := range configure {
-		change(&site{f, w})
-	}
-	for _, a := range append(f.servers, f.clients...) {
-		a.start()
-	}
-	f.bootstrap()
-	f.cloud = login(t, f.servers[0].url(), "admin", f.password, "admin")
-	f.waitHosts(len(f.clients))
-	return &site{f, w}
+	a.space, a.state, a.virt = space, state, virt
+	return a
 }
 
 // removeMounts unmounts the network namespaces that an agent has made. A test that failed leaves

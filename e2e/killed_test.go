@@ -160,6 +160,9 @@ func TestEveryKindIsInterrupted(t *testing.T) {
 		}
 	}
 	have = append(have, instances.OpSwapVolume) // it needs a Cinder; see TestCinderWithKilledServers
+
+	have = append(have, instances.OpSaveBackup, instances.OpRestoreBackup) // TestInstanceBackups
+	have = append(have, instances.OpExportDisks, instances.OpImportDisks)  // TestImportAndExport
 	slices.Sort(have)
 	want := operation.Kinds()
 	slices.Sort(want)

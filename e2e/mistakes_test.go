@@ -49,7 +49,7 @@ func TestRestoreRefusesAnotherClustersSnapshot(t *testing.T) {
 	other := newInstaller(t)
 	other.followGuide(1, 0)
 	other.run(snapshot + "save saved")
-	g, _ := newGuide(t, "Backup and restore")
+	g := newGuide(t, "Backup and restore")
 	_, err := g.try(g.servers[0], snapshot+"restore "+other.dir+"/saved")
 	require.ErrorContains(t, err, "of another cluster")
 	g.run(g.servers[0], "kilonova instance status kept; "+snapshot+"restore -force "+other.dir+"/saved")

@@ -3,6 +3,7 @@ package nomadlike
 import (
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -56,6 +57,8 @@ func EventConfig() event.Config {
 			{Table: "images", Keys: eventKeys},
 			{Table: "image_members", Keys: eventKeys},
 			{Table: "volume_snapshots", Keys: eventKeys},
+			{Table: "backups", Keys: eventKeys},
+			{Table: "backup_policies", Keys: eventKeys},
 			// Only notifications read the rest.
 			{Table: "keypairs"},
 			{Table: "flavors"},
@@ -91,6 +94,10 @@ func eventKeys(e event.Event) (project, id string) {
 		return string(v.ProjectID), v.Job
 	case *jobs.Run:
 		return string(v.ProjectID), v.Job
+	case *backups.Backup:
+		return string(v.ProjectID), v.SourceID
+	case *backups.Policy:
+		return string(v.ProjectID), ""
 	case *moves.Drain:
 		return "", string(v.HostID)
 	case *networks.Agent:

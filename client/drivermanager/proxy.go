@@ -196,6 +196,24 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	return d.act(ctx, func(c *driver.Client) error { return c.Snapshot(ctx, req) })
 }
 
+// OpenDisks implements driver.DiskOpener.
+func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
+	use func(context.Context, *driver.OpenedDisks) error) error {
+	client, err := d.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	var useErr error
+	err = client.OpenDisks(ctx, req, func(ctx context.Context, disks *driver.OpenedDisks) error {
+		useErr = use(ctx, disks)
+		return useErr
+	})
+	if errors.Is(err, useErr) {
+		return err // the caller's own, which named would flatten
+	}
+	return d.named(err)
+}
+
 // VolumeSnapshotCreate implements driver.Driver.
 func (d *Driver) VolumeSnapshotCreate(ctx context.Context, req *driver.VolumeSnapshotRequest) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.VolumeSnapshotCreate(ctx, req) })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/client/backup"
 	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -47,6 +48,8 @@ type Config struct {
 	Disconnect func(ctx context.Context, id structs.InstanceID, gone []instances.Interface) error
 	// Volumes connects the volumes of guests. It may be nil if no guest has one.
 	Volumes Volumes
+	// Backups moves the disks of guests to a target of backups, and back.
+	Backups *backup.Mover
 	// ConfigDrives has the config drives of the host. nil creates none.
 	ConfigDrives ConfigDrives
 	// InterfacesFile returns driver.InstanceSpec.InterfacesFile, for a driver that wants it.
@@ -132,6 +135,7 @@ type task struct {
 	outcomes []instances.Outcome
 	replaced bool // cancelled by a newer operation or by Abandon: its outcomes are discarded
 	removes  bool // the task removes the guest from this host
+	yields   bool // the task leaves the guest as it is, and may take hours
 
 	signals  chan instances.MigrationSignal // sent to the operation while this task runs
 	signaled instances.MigrationSignal      // the last signal
@@ -281,7 +285,7 @@ func (r *Runner) startNext(id structs.InstanceID, in *instance) {
 		signals:  make(chan instances.MigrationSignal, 4),
 		resent:   make(chan struct{}, 1),
 		signaled: w.Operation.Signal}
-	t.removes = operation.Removes(w.Operation)
+	t.removes, t.yields = operation.Removes(w.Operation), w.Operation.Kind.Yields()
 	in.current = t
 	r.wg.Go(func() {
 		defer cancel()
@@ -446,7 +450,7 @@ func (r *Runner) Event(e *driver.Event) {
 // inspectSoon inspects the guest in a new goroutine, or after the running task. The caller holds
 // Runner.mu.
 func (r *Runner) inspectSoon(id structs.InstanceID) {
-	if in := r.instances[id]; in != nil && in.current != nil {
+	if in := r.instances[id]; in != nil && in.changing() {
 		in.inspect = true
 		return
 	}
@@ -507,10 +511,15 @@ func (r *Runner) newest(id structs.InstanceID) (last *task, busy bool) {
 	if in == nil {
 		return nil, false
 	}
-	if in.current != nil {
+	if in.changing() {
 		in.inspect = true
 	}
-	return in.last, in.current != nil
+	return in.last, in.changing()
+}
+
+// changing reports whether a task runs or waits that may change the guest. The caller holds Runner.mu.
+func (in *instance) changing() bool {
+	return in.current != nil && (!in.current.yields || in.next != nil)
 }
 
 // run executes the task's steps until one fails. It first waits for the backoff of a retry, and for

@@ -76,6 +76,12 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepSnapshot:    stepSnapshot,
 	instances.StepUpload:      stepUpload,
 
+	instances.StepSave:        stepSave,
+	instances.StepCheckBackup: stepCheckBackup,
+	instances.StepFill:        stepFill,
+	instances.StepOffer:       stepOffer,
+	instances.StepReceive:     stepReceive,
+
 	instances.StepPlug:   stepPlug,
 	instances.StepUnplug: stepUnplug,
 	instances.StepAttach: stepAttach,
@@ -106,7 +112,8 @@ var stepFuncs = map[instances.StepName]stepFunc{
 // readsDisks has the steps that read the guest's disks and therefore need their backing files.
 var readsDisks = map[instances.StepName]bool{
 	instances.StepStart: true, instances.StepReboot: true, instances.StepResume: true, instances.StepSnapshot: true,
-	instances.StepExport: true,
+	instances.StepExport: true, instances.StepSave: true, instances.StepCheckBackup: true, instances.StepFill: true,
+	instances.StepOffer: true, instances.StepReceive: true,
 }
 
 // runsGuest are the steps that start a guest or give it an interface. The interfaces must be
@@ -291,14 +298,17 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 }
 
 // staysOff reports whether the guest is created without being started. This applies to evacuations
-// of stopped instances, and to all evacuations since microversion 2.95.
+// of stopped instances, to all evacuations since microversion 2.95, and to guests that wait for a backup.
 func (j *job) staysOff() bool {
 	args := j.work.Operation.Args
-	return args.StayOff || args.PriorVM == instances.VMStopped
+	return args.StayOff || args.PriorVM == instances.VMStopped || j.work.Instance.Incomplete != nil
 }
 
-// stepStart starts the guest.
+// stepStart starts the guest, unless its disks have only a part of a backup.
 func stepStart(ctx context.Context, j *job) (instances.PowerState, error) {
+	if j.work.Instance.Incomplete != nil {
+		return instances.PowerShutdown, nil
+	}
 	if err := j.redefine(ctx); err != nil {
 		return j.power(ctx), err
 	}

@@ -33,7 +33,8 @@ var needsVolumes = map[instances.StepName]bool{
 	instances.StepResume: true, instances.StepRebuild: true, instances.StepRescue: true, instances.StepUnrescue: true,
 	instances.StepImport: true, instances.StepBoot: true, instances.StepReturn: true, instances.StepPrepare: true,
 	instances.StepMigrate: true, instances.StepArrive: true, instances.StepCheckSource: true,
-	instances.StepCheckDestination: true,
+	instances.StepCheckDestination: true, instances.StepSave: true, instances.StepCheckBackup: true,
+	instances.StepFill: true, instances.StepOffer: true, instances.StepReceive: true,
 }
 
 // connectVolumes returns the volumes of a guest for the driver.

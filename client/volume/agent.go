@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/client/backup"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -28,6 +29,8 @@ type Config struct {
 	Upload func(ctx context.Context, image structs.ImageID, format, path string, virtualSize int64) error
 	// Scratch is the directory for such files.
 	Scratch string
+	// Backups moves the data of volumes to and from backup targets.
+	Backups *backup.Mover
 	Logger  hclog.Logger
 }
 

@@ -21,6 +21,8 @@ const (
 	// the others.
 	copyTimeout = 12 * time.Hour
 	jobTimeout  = 30 * time.Minute
+	// savedTimeout is that of backups of instances. Such a job ends much sooner if it makes no progress.
+	savedTimeout = 7 * 24 * time.Hour
 	// retryFor is how long a job is tried again after its first failure.
 	retryFor = time.Minute
 )
@@ -82,6 +84,9 @@ func (a *Agent) runJob(e *entry) {
 	timeout := jobTimeout
 	if as.Job.Copies() {
 		timeout = copyTimeout
+	}
+	if as.Job.Saved != nil {
+		timeout = savedTimeout
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
@@ -148,6 +153,10 @@ func (a *Agent) attempt(ctx context.Context, e *entry, as *volumes.Assignment, o
 	switch j.Kind {
 	case volumes.JobCreate, volumes.JobCreateFromChain:
 		return a.create(ctx, s, e, as)
+	case volumes.JobCreateFromSaved:
+		return a.createFromSaved(ctx, s, e, as)
+	case volumes.JobSave:
+		return a.save(ctx, s, as)
 	case volumes.JobDelete:
 		return s.Delete(ctx, l)
 	case volumes.JobGrow:
@@ -212,6 +221,17 @@ func (a *Agent) fetch(ctx context.Context, s Store, img *images.Image) (File, fu
 // overwrite writes the image of a job to a volume that no guest uses. A backup has the volume's bytes
 // as they were, so it is not encrypted again.
 func (a *Agent) overwrite(ctx context.Context, s Store, e *entry, as *volumes.Assignment) error {
+	return whileConnected(ctx, s, e, as, func(disk *driver.Volume) error {
+		if as.Job.BackupID == "" {
+			disk = encrypted(disk, as)
+		}
+		return a.write(ctx, s, disk, as.Image, as.Increments...)
+	})
+}
+
+// whileConnected calls use with the disk of a volume that no guest uses.
+func whileConnected(ctx context.Context, s Store, e *entry, as *volumes.Assignment,
+	use func(*driver.Volume) error) error {
 	e.connection.Lock()
 	defer e.connection.Unlock()
 	e.idle = false
@@ -219,10 +239,7 @@ func (a *Agent) overwrite(ctx context.Context, s Store, e *entry, as *volumes.As
 	if err != nil {
 		return err
 	}
-	if as.Job.BackupID == "" {
-		disk = encrypted(disk, as)
-	}
-	if err := a.write(ctx, s, disk, as.Image, as.Increments...); err != nil {
+	if err := use(disk); err != nil {
 		return err // the next pass disconnects
 	}
 	return s.Disconnect(ctx, &as.Layout)

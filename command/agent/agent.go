@@ -31,6 +31,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws/ec2"
+	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 	"github.com/kilonova-cloud/kilonova/server/external/glance"
 	"github.com/kilonova-cloud/kilonova/server/external/neutron"
@@ -92,6 +93,9 @@ type agent struct {
 
 	jobs    *job.Service  // nil on a pure client
 	hasJobs chan struct{} // closed when jobs is set
+
+	backups    *backup.Service // nil on a pure client
+	hasBackups chan struct{}   // closed when backups is set
 
 	maintenance    *maintenance.Service // nil on a pure client
 	hasMaintenance chan struct{}        // closed when maintenance is set
@@ -229,6 +233,8 @@ func (a *agent) start(ctx context.Context) error {
 		a.goDuty(ctx, "object-copies", a.objects.Load().Run)
 		a.goDuty(ctx, "history", func(ctx context.Context) { a.history.Run(ctx, a.server) })
 		a.goDuty(ctx, "image-imports", func(ctx context.Context) { a.images.Imports.Run(ctx, a.server) })
+		a.goDuty(ctx, "backup-scans", a.backups.RunScans)
+		a.goDuty(ctx, "backup-tasks", a.backups.RunTasks)
 		if a.ec2.Enabled {
 			a.goDuty(ctx, "ec2-imports", a.ec2.RunImports)
 		}
@@ -344,6 +350,7 @@ func (a *agent) newServer() error {
 	a.addDuties(&cfg)
 	a.keepJobs(&cfg)
 	a.keepHosts(&cfg)
+	a.keepBackups(&cfg)
 	a.keepRegions(&cfg)
 	if err := a.keepVerdicts(&cfg); err != nil {
 		return err
@@ -371,7 +378,10 @@ func (a *agent) newServer() error {
 		return err
 	}
 	a.newFederation()
-	return a.openObjects(cfg.DataDir)
+	if err := a.openObjects(cfg.DataDir); err != nil {
+		return err
+	}
+	return a.newBackups()
 }
 
 func (a *agent) startGossip(ctx context.Context) error {

@@ -32,7 +32,8 @@ func (a *agent) volumeServices(co *compute.Options, others compute.Services) (co
 	if a.cinder != nil {
 		return compute.CinderVolumes(a.server, a.cinder, co.Images, others), nil
 	}
-	own := volume.New(a.server, volume.Options{Images: co.Images, ImageLimits: co.ImageLimits})
+	own := volume.New(a.server, volume.Options{Images: co.Images, ImageLimits: co.ImageLimits,
+		Stores: a.images.Stores, RootKey: a.server.RootKey})
 	return compute.ClusterVolumes(a.server, own, others), own
 }
 

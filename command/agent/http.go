@@ -192,6 +192,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,
 			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
+			Backups:       a.backups,
 			Maintenance:   a.newMaintenance(computing),
 			Transport:     a.link.Transport,
 			ReadJob:       jobfile.ReadPlain,
@@ -202,7 +203,8 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			Fences:        a.server.Fences(),
 			Notifications: notificationSettings(a.config.Server.Notifications)}}
 	registry.MustRegister(gauges.Collector(a.jobs.Metrics), gauges.Collector(a.maintenance.Metrics),
-		gauges.Collector(a.regions.Metrics), gauges.Collector(a.objects.Load().Metrics))
+		gauges.Collector(a.regions.Metrics), gauges.Collector(a.objects.Load().Metrics),
+		gauges.Collector(a.backups.Metrics))
 	if a.glance == nil {
 		parts.Image = images
 	}

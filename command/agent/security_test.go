@@ -27,6 +27,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -142,6 +143,12 @@ func requestsAs(h *instances.Host) map[string]any {
 		"Volume.Layout":       &volumes.LayoutRequest{HostID: session.HostID},
 		"Volume.ChangeCopies": &volumes.CopyChangeRequest{HostID: session.HostID},
 		"Volume.Address":      &volumes.AddressRequest{HostID: session.HostID},
+		backups.MethodPlan:    &backups.Request{HostID: id},
+		backups.MethodHas:     &backups.Request{HostID: id},
+		backups.MethodPut:     &backups.Request{HostID: id},
+		backups.MethodGet:     &backups.Request{HostID: id},
+		backups.MethodCheck:   &backups.Request{HostID: id},
+		backups.MethodCommit:  streamed{&backups.Request{HostID: id}},
 	}
 }
 

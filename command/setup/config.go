@@ -61,7 +61,10 @@ func (s Settings) text(dataDir string) string {
 		set(file.Body(), setting[0], setting[1])
 	}
 	if s.Server {
-		role("server")
+		server := role("server")
+		if s.Token == "" { // the servers that join use this one's target
+			server.AppendNewBlock("backup", nil).Body().SetAttributeValue("local", cty.True)
+		}
 	}
 	if s.Client {
 		client := role("client")

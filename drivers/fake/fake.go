@@ -47,6 +47,10 @@ type Driver struct {
 	moving  map[string]*migration  // live migrations from this host, by instance
 	runs    map[string]*time.Timer // that power guests off, see RunKey; nil after Close
 	changed chan struct{}          // closed and replaced when a guest's power changed
+
+	// Both are nil until a call needs them.
+	written map[string]map[string]blocks // by the owner and the name of a disk
+	opened  map[string]*openDisks        // by instance
 }
 
 // New makes a driver for one host.
@@ -121,6 +125,7 @@ func (d *Driver) Close() error {
 		d.cancelRunLocked(id)
 	}
 	d.runs = nil
+	d.endAllDisksLocked("the driver is stopping")
 	d.mu.Unlock()
 	control.stop() // not under mu, which its goroutine takes
 
@@ -147,7 +152,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		Version:      version,
 		ImageFormats: config.ImageFormats,
 		Methods: append(driver.OptionalMethods(), driver.MethodUpdateInterface, driver.MethodResetLinks,
-			driver.MethodProbeGuestAgent),
+			driver.MethodProbeGuestAgent, driver.MethodOpenDisks),
 		InterfaceKinds:      config.InterfaceKinds,
 		VolumeKinds:         config.VolumeKinds,
 		MigrationNeedsImage: config.MigrationNeedsImage,

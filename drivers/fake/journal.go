@@ -18,6 +18,7 @@ type entry struct {
 	Guest *guest     `json:"g,omitempty"`
 	Gone  *grave     `json:"d,omitempty"`
 	Host  *hostState `json:"h,omitempty"`
+	Block *block     `json:"b,omitempty"`
 }
 
 type grave struct {
@@ -112,9 +113,12 @@ func (d *Driver) replayLocked(e *entry) {
 		d.guests[e.Guest.ID] = e.Guest
 	case e.Gone != nil:
 		delete(d.guests, e.Gone.ID)
+		delete(d.written, e.Gone.ID)
 		d.graves.put(e.Gone.ID, e.Gone.Generation)
 	case e.Host != nil:
 		d.host = *e.Host
+	case e.Block != nil:
+		d.applyLocked(e.Block)
 	}
 }
 
@@ -125,7 +129,12 @@ func (d *Driver) putLocked(g *guest) error {
 	return d.appendLocked(&entry{Guest: g})
 }
 
-func (d *Driver) putHostLocked() error { return d.appendLocked(&entry{Host: &d.host}) }
+func (d *Driver) putHostLocked() error {
+	if !d.host.Powered {
+		d.endAllDisksLocked("the host has no power")
+	}
+	return d.appendLocked(&entry{Host: &d.host})
+}
 
 // buryLocked forgets a guest but for its generation.
 func (d *Driver) buryLocked(id string, generation uint64) error {
@@ -134,6 +143,7 @@ func (d *Driver) buryLocked(id string, generation uint64) error {
 	}
 	d.cancelRunLocked(id)
 	delete(d.guests, id)
+	delete(d.written, id)
 	d.graves.put(id, generation)
 	return d.appendLocked(&entry{Gone: &grave{ID: id, Generation: generation}})
 }
@@ -203,6 +213,11 @@ func (d *Driver) compactLocked() error {
 	}
 	for _, g := range d.guests {
 		if err := enc.Encode(&entry{Guest: g}); err != nil {
+			return err
+		}
+	}
+	for b := range d.writtenBlocksLocked {
+		if err := enc.Encode(&entry{Block: b}); err != nil {
 			return err
 		}
 	}

@@ -56,6 +56,7 @@ func (d *Driver) change(ctx context.Context, method string, ref *driver.Instance
 		if ref.OperationID != "" && g.Done == done {
 			return nil
 		}
+		d.endDisksLocked(g.ID)
 		if err := f(g); err != nil {
 			return err
 		}
@@ -128,6 +129,7 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 		if g == nil {
 			return nil
 		}
+		d.endDisksLocked(g.ID)
 		d.notifyLocked()
 		if req.DestroyDisks {
 			return d.buryLocked(g.ID, req.Generation)
@@ -201,6 +203,9 @@ func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (st *dr
 // Rebuild implements driver.Driver.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (st *driver.InstanceStatus, err error) {
 	err = d.change(ctx, "rebuild", &spec.InstanceRef, func(g *guest) error {
+		if err := d.resetDiskLocked(g.ID, driver.RootDisk); err != nil {
+			return err
+		}
 		g.shape(spec)
 		g.takeImage(spec)
 		g.Rescued = false
@@ -253,8 +258,12 @@ func (d *Driver) ConfirmResize(ctx context.Context, ref *driver.InstanceRef) err
 func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error {
 	return d.do(ctx, "redefine", spec.InstanceID, func() error {
 		g, err := d.findLocked(&spec.InstanceRef)
-		if err != nil || !g.Rescued && len(g.Volumes)+len(spec.Volumes) == 0 {
+		if err != nil {
 			return err
+		}
+		d.endDisksLocked(g.ID)
+		if !g.Rescued && len(g.Volumes)+len(spec.Volumes) == 0 {
+			return nil
 		}
 		g.Rescued = false
 		g.takeVolumes(spec)

@@ -197,6 +197,7 @@ func (d *Driver) LiveMigrate(ctx context.Context, req *driver.MigrateRequest) (<
 		if d.moving[g.ID] != nil {
 			return driver.Errorf(driver.KindConflict, "instance %s is being migrated already", g.ID)
 		}
+		d.endDisksLocked(g.ID)
 		d.moving[g.ID] = m
 		memory = g.MemoryMiB << 20
 		return nil
@@ -360,6 +361,7 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) (f
 		if !g.off() {
 			return wrongState(g, "exported")
 		}
+		d.endDisksLocked(g.ID)
 		size = diskSize(g)
 		return nil
 	})

@@ -114,6 +114,9 @@ var optional = []string{
 	"Unpause", "Unquiesce", "Unrescue", "VolumeConnector", "VolumeUsage",
 }
 
+// optionalInterfaces are the methods of the optional interfaces that this driver has.
+var optionalInterfaces = []string{driver.MethodResetLinks, driver.MethodProbeGuestAgent, driver.MethodOpenDisks}
+
 // Capabilities says what the driver can do on any host with its virt_type; what depends on the host is
 // in the fingerprint.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
@@ -126,7 +129,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		Name:         Name,
 		Version:      Version,
 		ImageFormats: []string{"qcow2", "raw"},
-		Methods:      append(slices.Clone(optional), driver.MethodResetLinks, driver.MethodProbeGuestAgent),
+		Methods:      slices.Concat(optional, optionalInterfaces),
 		InterfaceKinds: []driver.InterfaceKind{
 			driver.InterfaceTap, driver.InterfaceVhostUser, driver.InterfaceHostDevice,
 		},

@@ -177,7 +177,7 @@ func (d *Driver) beginArrival(ctx context.Context, ref driver.InstanceRef) (*hos
 	if !isInstanceID(ref.InstanceID) {
 		return nil, nil, nil, invalid("instance id %q is no uuid in lower case with hyphens", ref.InstanceID)
 	}
-	h, unlock, err := d.begin(ctx, ref.InstanceID)
+	h, unlock, err := d.begin(ctx, ref)
 	if err != nil {
 		return nil, nil, nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
@@ -48,6 +50,8 @@ type host struct {
 	keys        *keyring
 	watch       volumeWatch
 	attached    attachments
+	opened      openDisks
+	scratchLeft atomic.Bool // see sweepScratch
 
 	events       *hub.Hub[*driver.Event]
 	fingerprints *hub.Hub[*driver.Fingerprint]
@@ -59,6 +63,8 @@ type host struct {
 	arch     string // the machine's, as runtime.GOARCH
 	selinux  selinux.Policy
 	readOnly bool // the host serves Check, and writes nothing
+
+	spaceOf func(dir string) (total, free int64, err error) // for scratch files; tests replace it
 
 	reading      chan struct{} // holds a token while facts are read
 	failedProbes int           // of KVM, after which the host has emulated; guarded by reading
@@ -82,7 +88,7 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		departures: records(filepath.Join(cfg.StateDir, "departures")),
 		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
 		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1), arch: runtime.GOARCH,
-		attached: attachments{byID: map[string]*container.Attachment{}},
+		attached: attachments{byID: map[string]*container.Attachment{}}, spaceOf: diskspace.Of,
 	}
 }
 
@@ -145,11 +151,16 @@ func (h *host) start(locks *fencing.Locks, keys *keyring) {
 	}
 	if h.cfg.containers() {
 		h.wait.Go(h.serveContainers)
+		return
 	}
+	_ = os.RemoveAll(h.socketsOfDisks()) // a socket that stays is replaced
+	h.scratchLeft.Store(true)
+	h.wait.Go(h.sweepScratch)
 }
 
 // stop ends what start began and closes the link.
 func (h *host) stop() {
+	h.opened.stop() // first, because a backup job is ended through the links
 	h.mu.Lock()
 	h.cancel()
 	h.mu.Unlock()

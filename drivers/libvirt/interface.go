@@ -87,7 +87,7 @@ const linkDownTime = 3 * time.Second
 // ResetLinks implements driver.LinkResetter. The definition stays as it is, so a guest whose driver was killed in
 // the middle has its links after its next start, or after another call.
 func (d *Driver) ResetLinks(ctx context.Context, instanceID string) error {
-	h, unlock, err := d.begin(ctx, instanceID)
+	h, unlock, err := d.lock(ctx, instanceID)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ const destroyTries = 4
 // ErrConflict for a stale generation or when another operation's guest or disks are there,
 // ErrExhausted, ErrUnavailable, ErrTimeout.
 func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
-	h, unlock, err := d.begin(ctx, spec.InstanceID)
+	h, unlock, err := d.begin(ctx, spec.InstanceRef)
 	if err != nil {
 		return nil, err
 	}
@@ -131,8 +131,29 @@ func sameDirError(other string) error {
 		other)
 }
 
-// begin returns the configured host and locks the instance.
-func (d *Driver) begin(ctx context.Context, instanceID string) (*host, func(), error) {
+// begin is lock for a call that changes a guest. It closes the guest's open disks, unless the call is
+// stale, which the caller must refuse.
+func (d *Driver) begin(ctx context.Context, ref driver.InstanceRef) (*host, func(), error) {
+	h, err := d.configured()
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := h.closeDisks(ctx, ref); err != nil { // OpenDisks holds the lock while it prepares
+		return nil, nil, err
+	}
+	h, unlock, err := d.lock(ctx, ref.InstanceID)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := h.closeDisks(ctx, ref); err != nil { // those of a call that got the lock first
+		unlock()
+		return nil, nil, err
+	}
+	return h, unlock, nil
+}
+
+// lock returns the configured host and locks the instance.
+func (d *Driver) lock(ctx context.Context, instanceID string) (*host, func(), error) {
 	h, err := d.configured()
 	if err != nil {
 		return nil, nil, err
@@ -198,7 +219,7 @@ func checkSpec(spec *driver.InstanceSpec) error {
 // folder when req.DestroyDisks. While libvirtd cannot be reached nothing is removed: the guest may
 // be running. Errors: ErrConflict for a stale generation, ErrUnavailable, ErrTimeout.
 func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error {
-	h, unlock, err := d.begin(ctx, req.InstanceID)
+	h, unlock, err := d.begin(ctx, req.InstanceRef)
 	if err != nil {
 		return err
 	}
@@ -338,7 +359,7 @@ func (d *Driver) Inspect(ctx context.Context, instanceID string) (*driver.Instan
 // off. Errors: ErrNotFound when there is neither, ErrConflict for a stale generation, and those of
 // Create.
 func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
-	h, unlock, err := d.begin(ctx, spec.InstanceID)
+	h, unlock, err := d.lock(ctx, spec.InstanceID)
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func (d *Driver) runsContainers() bool {
 // CheckMethod implements driver.MethodLimiter.
 func (d *Driver) CheckMethod(name string) error {
 	if d.runsContainers() && !slices.Contains(containerMethods, name) &&
-		(slices.Contains(optional, name) || name == driver.MethodResetLinks || name == driver.MethodProbeGuestAgent) {
+		(slices.Contains(optional, name) || slices.Contains(optionalInterfaces, name)) {
 		return driver.Errorf(driver.KindNotSupported, "%s is not supported for containers (virt_type lxc)", name)
 	}
 	return nil

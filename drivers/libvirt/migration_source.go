@@ -40,6 +40,10 @@ func (j job) migrates() bool {
 		operation == golibvirt.DomainJobOperationStrMigrationIn)
 }
 
+func (j job) backsUp() bool {
+	return j.active && golibvirt.DomainJobOperation(j.stats["operation"]) == golibvirt.DomainJobOperationStrBackup
+}
+
 func (h *host) job(ctx context.Context, g *guest) (job, error) {
 	j, err := call(ctx, h.link, describe("look at the migration of", g.id), func(s *session) (job, error) {
 		kind, params, err := s.DomainGetJobStats(g.domain, 0)

@@ -71,6 +71,6 @@ func (h *host) sweepOne(id string, f func(context.Context, string) error) {
 		err = f(ctx, id)
 	}
 	if err != nil {
-		h.log.Debug("remains of a live migration not removed", "instance_id", id, "error", err)
+		h.log.Debug("remains of an interrupted call not removed", "instance_id", id, "error", err)
 	}
 }

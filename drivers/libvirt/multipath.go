@@ -66,7 +66,7 @@ func (h *host) connectUnit(ctx context.Context, path string) error {
 // lock. After a failure the driver tries again by itself.
 func (h *host) releaseUnits(ctx context.Context, id string) error {
 	uses := h.initiator.Uses(id)
-	if len(uses) == 0 || isFile(newFolder(h.cfg.InstancesDir, id).incoming()) {
+	if len(uses) == 0 || h.opened.has(id) || isFile(newFolder(h.cfg.InstancesDir, id).incoming()) {
 		return nil
 	}
 	running := ""

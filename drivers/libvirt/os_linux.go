@@ -129,6 +129,19 @@ func usedBytes(path string) int64 {
 	return stat.Blocks * 512
 }
 
+// reserve allocates space for a file to grow into, where the file system can.
+func reserve(path string, size int64) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	err = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = nil
+	}
+	return errors.Join(err, file.Close())
+}
+
 // kvmGroup returns the group of /dev/kvm. It returns nil if the device is missing or has root's group.
 func kvmGroup() *uint32 {
 	var device unix.Stat_t

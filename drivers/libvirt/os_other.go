@@ -24,6 +24,8 @@ func blockedDir(fileOwner, string) (string, error) { return "", nil }
 
 func usedBytes(string) int64 { return 0 }
 
+func reserve(string, int64) error { return nil }
+
 func kvmGroup() *uint32 { return nil }
 
 func syncDefinition(string) error { return errors.ErrUnsupported }

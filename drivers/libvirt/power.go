@@ -22,7 +22,7 @@ const startPoll = 50 * time.Millisecond
 // finds the guest. Errors: ErrNotFound, ErrConflict for a stale generation, ErrUnavailable,
 // ErrTimeout.
 func (d *Driver) beginPower(ctx context.Context, ref driver.InstanceRef) (*host, *guest, func(), error) {
-	h, unlock, err := d.begin(ctx, ref.InstanceID)
+	h, unlock, err := d.begin(ctx, ref)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -151,6 +151,9 @@ func (h *host) settled(ctx context.Context, g *guest) (power, error) {
 // A stopped guest is success; what was saved of a suspended one's memory is thrown away, as it
 // would be when the power is cut.
 func (d *Driver) Stop(ctx context.Context, req *driver.StopRequest) error {
+	if h, err := d.configured(); err == nil && req.Timeout == 0 {
+		h.cutOffBackup(ctx, req.InstanceRef)
+	}
 	return d.act(ctx, req.InstanceRef, "stop", func(h *host, g *guest, p power) error {
 		return h.turnOff(ctx, g, p, req.Timeout)
 	})

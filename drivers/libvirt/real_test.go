@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -86,8 +87,11 @@ func missingTools() string {
 	if runtime.GOOS != "linux" || os.Getuid() != 0 {
 		return "the tests need root on Linux"
 	}
-	for _, tool := range []string{"libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "mke2fs", "syslinux", "mcopy",
-		"mkfs.vfat", "qemu-storage-daemon"} {
+	tools := []string{"libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "mke2fs", "qemu-storage-daemon"}
+	if !*guestIsBuilt {
+		tools = append(tools, "syslinux", "mcopy", "mkfs.vfat")
+	}
+	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err == nil {
 			continue
 		}
@@ -101,6 +105,15 @@ func missingTools() string {
 // guestDir has the test guest with ticks.
 const guestDir = "../../build/ticking-guest"
 
+var guestIsBuilt = flag.Bool("built-guest", false, "use "+guestDir+" as it is, as scripts/debian-13/run needs")
+
+func buildGuest() (string, error) {
+	if *guestIsBuilt {
+		return filepath.Join(guestDir, "disk.qcow2"), nil
+	}
+	return script("env", "KILONOVA_GUEST_TICKS=1", "../../scripts/guest-image/build", guestDir)
+}
+
 func newTestBed() (*testBed, error) {
 	// Short, for the paths of unix sockets.
 	dir, err := os.MkdirTemp("/tmp", "klv")
@@ -108,9 +121,7 @@ func newTestBed() (*testBed, error) {
 		return nil, err
 	}
 	b := &testBed{dir: dir, image: filepath.Join(dir, "guest-image")}
-	root := filepath.Join("..", "..")
-	built, err := script("env", "KILONOVA_GUEST_TICKS=1", filepath.Join(root, "scripts", "guest-image", "build"),
-		guestDir)
+	built, err := buildGuest()
 	if err != nil {
 		return b, err
 	}

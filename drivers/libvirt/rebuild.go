@@ -14,7 +14,7 @@ import (
 // variables go, too. Its id, interfaces, volumes and TPM stay. An image that is refused leaves the
 // guest as it is.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
-	h, unlock, err := d.begin(ctx, spec.InstanceID)
+	h, unlock, err := d.begin(ctx, spec.InstanceRef)
 	if err != nil {
 		return nil, err
 	}

@@ -132,15 +132,19 @@ func (h *host) defineSecrets(ctx context.Context, id string) error {
 		secrets = append(secrets, domain.PoolSecret(id, key))
 	}
 	for _, secret := range secrets {
-		if err := do(ctx, h.link, describe("define a secret of", id), func(s *session) error {
-			defined, err := s.SecretDefineXML(secret.XML, 0)
-			if err != nil {
-				return err
-			}
-			return s.SecretSetValue(defined, secret.Value, 0)
-		}); err != nil {
+		if _, err := h.defineSecret(ctx, id, secret); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (h *host) defineSecret(ctx context.Context, id string, secret domain.Secret) (golibvirt.Secret, error) {
+	return call(ctx, h.link, describe("define a secret of", id), func(s *session) (golibvirt.Secret, error) {
+		defined, err := s.SecretDefineXML(secret.XML, 0)
+		if err != nil {
+			return defined, err
+		}
+		return defined, s.SecretSetValue(defined, secret.Value, 0)
+	})
 }

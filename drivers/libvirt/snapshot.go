@@ -37,7 +37,7 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 		defer os.Remove(copied)
 		defer os.Remove(whole)
 		if err = removeFiles(copied); err == nil && p.on() {
-			err = h.backUp(ctx, g, root.Path, copied, p.state == golibvirt.DomainRunning, req.Quiesce)
+			err = h.copyRoot(ctx, g, p, root.Path, copied, req.Quiesce)
 			root = &domain.Disk{Path: copied, Format: "qcow2"}
 		}
 		if err == nil { // also after a backup, which writes out the zeros of a raw disk
@@ -50,9 +50,23 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	})
 }
 
-// frozen calls f while the file systems of a running guest are frozen. If they cannot be, it calls f
-// all the same, unless required is set.
-func (h *host) frozen(ctx context.Context, g *guest, required bool, f func() error) error {
+// copyRoot has QEMU copy a running guest's root disk to a new qcow2 file.
+func (h *host) copyRoot(ctx context.Context, g *guest, p power, path, to string, mustFreeze bool) error {
+	job := &backupJob{what: describe("snapshot", g.id), mustFreeze: mustFreeze}
+	disk := g.disk(path)
+	if disk == nil {
+		return driver.Errorf(driver.KindInternal, "%s: its domain has no disk %s", job.what, path)
+	}
+	job.add(disk.target, &domain.Disk{Path: to})
+	if _, err := h.beginBackup(ctx, g, p, job); err != nil {
+		return err
+	}
+	return h.awaitBackup(ctx, g, job)
+}
+
+// frozen calls f while the file systems of a running guest are frozen, and reports whether they were.
+// If they cannot be, it calls f all the same, unless required is set.
+func (h *host) frozen(ctx context.Context, g *guest, required bool, f func() error) (bool, error) {
 	if g.hasAgent {
 		defer func() { // also after a freeze that has failed halfway, and after the end of ctx
 			if err := h.thaw(h.ctx, g); err != nil {
@@ -60,47 +74,80 @@ func (h *host) frozen(ctx context.Context, g *guest, required bool, f func() err
 			}
 		}()
 	}
-	if err := h.freeze(ctx, g); err != nil && required {
-		return err
-	} else if err != nil && g.hasAgent {
-		h.log.Warn("file systems not frozen for a snapshot", "instance_id", g.id, "error", err)
+	err := h.freeze(ctx, g)
+	if err != nil && required {
+		return false, err
 	}
-	return f()
+	if err != nil && g.hasAgent {
+		h.log.Warn("file systems not frozen for a copy", "instance_id", g.id, "error", err)
+	}
+	return err == nil, f()
 }
 
 // backupPoll is how often a copy that QEMU makes is looked at.
 const backupPoll = 200 * time.Millisecond
 
-// backUp has QEMU copy a running guest's disk as it is in this moment. The copy of an earlier call
-// that nobody waits for any more is ended first. When ctx ends the copy does, too.
-func (h *host) backUp(ctx context.Context, g *guest, path, to string, freeze, mustFreeze bool) error {
-	disk := g.disk(path)
-	if disk == nil {
-		return driver.Errorf(driver.KindInternal, "%s: its domain has no disk %s", describe("snapshot", g.id), path)
+// backupJob has QEMU copy disks of a running guest as they are in one moment. Until a block is copied,
+// a write of the guest to it waits for that, and fails if the copy does.
+type backupJob struct {
+	what       string // for errors
+	mustFreeze bool
+	flags      golibvirt.DomainBackupBeginFlags
+	disks      []libvirtxml.DomainBackupPushDisk
+	// socket, if set, makes QEMU export the disks there by their targets. The files then get only the data that
+	// the guest overwrites, and the job runs until it is ended.
+	socket string
+}
+
+func (j *backupJob) marshal() (string, error) {
+	if j.socket == "" {
+		disks := &libvirtxml.DomainBackupPushDisks{Disks: j.disks}
+		return (&libvirtxml.DomainBackup{Push: &libvirtxml.DomainBackupPush{Disks: disks}}).Marshal()
 	}
-	text, err := (&libvirtxml.DomainBackup{
-		Push: &libvirtxml.DomainBackupPush{
-			Disks: &libvirtxml.DomainBackupPushDisks{Disks: []libvirtxml.DomainBackupPushDisk{{
-				Name: disk.target, Backup: "yes", Driver: &libvirtxml.DomainBackupDiskDriver{Type: "qcow2"},
-				Target: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: to}}}}}}}).Marshal()
+	pull := &libvirtxml.DomainBackupPull{Disks: &libvirtxml.DomainBackupPullDisks{},
+		Server: &libvirtxml.DomainBackupPullServer{UNIX: &libvirtxml.DomainBackupPullServerUNIX{Socket: j.socket}}}
+	for _, d := range j.disks {
+		pull.Disks.Disks = append(pull.Disks.Disks, libvirtxml.DomainBackupPullDisk{Name: d.Name, Backup: d.Backup,
+			ExportName: d.Name, Driver: d.Driver, Scratch: d.Target})
+	}
+	return (&libvirtxml.DomainBackup{Pull: pull}).Marshal()
+}
+
+// add has the disk with a target, such as vda, copied to a qcow2 file.
+func (j *backupJob) add(target string, to *domain.Disk) {
+	source := to.Source()
+	source.File.SecLabel = nil // libvirt lends the file to QEMU's user
+	j.disks = append(j.disks, libvirtxml.DomainBackupPushDisk{Name: target, Backup: "yes", Target: source,
+		Driver: &libvirtxml.DomainBackupDiskDriver{Type: "qcow2"}})
+}
+
+// beginBackup starts a job, and reports whether the guest's file systems were frozen for it. The copy of
+// an earlier call that nobody waits for any more is ended first.
+func (h *host) beginBackup(ctx context.Context, g *guest, p power, job *backupJob) (frozen bool, err error) {
+	text, err := job.marshal()
 	if err != nil {
-		return fmt.Errorf("describe the copy: %w", err)
+		return false, fmt.Errorf("describe the copy: %w", err)
 	}
-	what := describe("snapshot", g.id)
 	if busy, _ := h.backupState(ctx, g, 0); busy == golibvirt.DomainJobUnbounded {
 		h.endBackup(g)
 	}
 	begin := func() error {
-		return do(ctx, h.link, what, func(s *session) error { return s.DomainBackupBegin(g.domain, text, nil, 0) })
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		// Not ctx: a call that went on after its end would start a job that nothing watches.
+		return do(h.ctx, h.slow, job.what, func(s *session) error {
+			return s.DomainBackupBegin(g.domain, text, nil, job.flags)
+		})
 	}
-	if freeze {
-		err = h.frozen(ctx, g, mustFreeze, begin)
-	} else {
-		err = begin()
+	if p.state != golibvirt.DomainRunning {
+		return false, begin()
 	}
-	if err != nil {
-		return err
-	}
+	return h.frozen(ctx, g, job.mustFreeze, begin)
+}
+
+// awaitBackup returns when the copies are whole. When ctx ends the job does, too.
+func (h *host) awaitBackup(ctx context.Context, g *guest, job *backupJob) error {
 	tick := time.NewTicker(backupPoll)
 	defer tick.Stop()
 	for {
@@ -123,7 +170,7 @@ func (h *host) backUp(ctx context.Context, g *guest, path, to string, freeze, mu
 		}
 		if state != golibvirt.DomainJobCompleted {
 			return driver.Errorf(driver.KindInternal,
-				"%s: QEMU did not finish the copy (job state %d); is there room in instances_dir?", what, state)
+				"%s: QEMU did not finish the copy (job state %d); is there room in instances_dir?", job.what, state)
 		}
 		return nil
 	}
@@ -131,7 +178,7 @@ func (h *host) backUp(ctx context.Context, g *guest, path, to string, freeze, mu
 
 func (h *host) backupState(ctx context.Context, g *guest,
 	flags golibvirt.DomainGetJobStatsFlags) (golibvirt.DomainJobType, error) {
-	return call(ctx, h.link, describe("look at the snapshot of", g.id),
+	return call(ctx, h.link, describe("look at the copy of", g.id),
 		func(s *session) (golibvirt.DomainJobType, error) {
 			state, _, err := s.DomainGetJobStats(g.domain, flags)
 			return golibvirt.DomainJobType(state), err
@@ -143,7 +190,7 @@ func (h *host) backupState(ctx context.Context, g *guest,
 func (h *host) endBackup(g *guest) {
 	ctx, cancel := context.WithTimeout(h.ctx, 10*time.Second)
 	defer cancel()
-	_ = do(ctx, h.link, describe("end the snapshot of", g.id), func(s *session) error {
+	_ = do(ctx, h.link, describe("end the copy of", g.id), func(s *session) error {
 		return s.DomainAbortJob(g.domain)
 	})
 	for ctx.Err() == nil {

@@ -395,6 +395,7 @@ var missingServices = map[string]string{
 
 // ownRoutes has the routes of operations that are no actions in Nova's API.
 var ownRoutes = map[string]string{
+	"saveBackup": "", "restoreBackup": "", "exportDisks": "", "importDisks": "", // routes of /v1
 	"attach_interface": "POST /servers/{server_id}/os-interface",
 	"detach_interface": "DELETE /servers/{server_id}/os-interface/{id}",
 	"attach_volume":    "POST /servers/{server_id}/os-volume_attachments",

@@ -107,6 +107,18 @@ var table = []suite{
 		},
 	},
 	{
+		name: "backups", estimate: 35 * time.Minute,
+		own: "server/backup client/backup command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go " +
+			"drivers/libvirt/pull.go scripts/debian-13",
+		setup: []string{build, "scripts/deps/install long",
+			"KILONOVA_GUEST_TICKS=1 scripts/guest-image/build build/ticking-guest"},
+		steps: []step{
+			{name: "e2e", command: e2e, tests: "^Test((Backup|Import)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
+			{name: "debian-13", command: "go test -vet=off -count=1 -exec $PWD/scripts/debian-13/run ./drivers/libvirt " +
+				"-run 'OfOneMoment|SurvivesTheReader|JobEndsEarly|OpenEncrypted|OpenDisksInFiles' -built-guest"},
+		},
+	},
+	{
 		name: "regions", estimate: 3 * time.Minute,
 		own:   "nomadlike/federation nomadlike/entity/regions server/region server/compute/region* server/job/multiregion*",
 		setup: []string{build},

@@ -83,10 +83,8 @@ func Create(r state.Reader, keys map[string][]byte, passphrase, version string, 
 	if err != nil {
 		return nil, err
 	}
-	cluster := settings.GetClusterSettings(r)
-	info := Info{SavedAt: now.UTC(), Version: version, ClusterID: cluster.ClusterID, Region: cluster.Region,
-		Index: r.Index(), Hosts: count(instances.Hosts(r)), Instances: count(instances.AllInstances(r)),
-		Running: count(instances.ActiveOperations(r)), Salt: rand.Text()}
+	info := Describe(r, version, now)
+	info.Salt = rand.Text()
 	line, err := json.Marshal(info)
 	if err != nil {
 		return nil, err
@@ -94,6 +92,17 @@ func Create(r state.Reader, keys map[string][]byte, passphrase, version string, 
 	file := rootkey.Encrypt(fmt.Appendf(nil, "%s%s\n", magic, line), info.key(passphrase), content, line)
 	sum := sha256.Sum256(file)
 	return append(file, sum[:]...), nil
+}
+
+// Describe returns the description of a state. Backups do not count as running, because their end harms nothing.
+func Describe(r state.Reader, version string, now time.Time) Info {
+	cluster := settings.GetClusterSettings(r)
+	running := state.Where(instances.ActiveOperations(r), func(op *instances.Operation) bool {
+		return !op.Kind.Yields()
+	})
+	return Info{SavedAt: now.UTC(), Version: version, ClusterID: cluster.ClusterID, Region: cluster.Region,
+		Index: r.Index(), Hosts: count(instances.Hosts(r)), Instances: count(instances.AllInstances(r)),
+		Running: count(running)}
 }
 
 func count[T any](all iter.Seq[T]) (n int) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -41,8 +42,11 @@ func (s *Store) baseImages(r state.Reader) map[string]bool {
 // before it may be removed. The cutoff is minAge before now. While an upload or import is running
 // anywhere in the cluster, it is minAge before that image was created, because its blob may already
 // be stored and not yet be recorded in the image. minAge must exceed the clock difference between
-// the servers.
+// the servers. During a backup of the cloud, no blob may be removed.
 func UnneededSince(r state.Reader, now time.Time, minAge time.Duration) time.Time {
+	if backups.HoldsData(r) {
+		return time.Time{}
+	}
 	for i := range images.Images(r) {
 		arriving := i.Status == images.ImageSaving || i.Status == images.ImageUploading && !i.Staged() || i.TaskID != ""
 		if arriving && i.CreatedAt.Time().Before(now) {
@@ -61,8 +65,11 @@ func (s *Store) needed(r state.Reader) func(sha string) bool {
 }
 
 // Unneeded returns the blobs that no image and no instance needs, and that no running upload is
-// about to use.
+// about to use. It leaves out those that Unknown keeps after a restore.
 func Unneeded(r state.Reader, s *Store, minAge time.Duration) ([]Info, error) {
+	if err := s.observe(r); err != nil {
+		return nil, err
+	}
 	all, err := s.List()
 	if err != nil {
 		return nil, err
@@ -71,7 +78,7 @@ func Unneeded(r state.Reader, s *Store, minAge time.Duration) ([]Info, error) {
 	needed := s.needed(r)
 	var out []Info
 	for _, b := range all {
-		if b.UsedAt.Before(since) && !needed(b.SHA512) {
+		if b.UsedAt.Before(since) && !needed(b.SHA512) && !s.unknown.Keeps(r, b.SHA512) {
 			out = append(out, b)
 		}
 	}
@@ -85,7 +92,15 @@ func CollectUnneeded(r state.Reader, s *Store, minAge time.Duration, spare func(
 	now := time.Now()
 	age := now.Sub(UnneededSince(r, now, minAge))
 	needed := s.needed(r)
-	return s.GarbageCollect(func(sha string) bool { return needed(sha) && (spare == nil || !spare(sha)) }, age)
+	keep := func(sha string) bool {
+		if !needed(sha) {
+			return s.unknown.Keeps(r, sha)
+		}
+		return spare == nil || !spare(sha)
+	}
+	unnoted := s.observe(r)
+	removed, err := s.GarbageCollect(keep, age)
+	return removed, errors.Join(unnoted, err)
 }
 
 // Keep is Has for callers that rely on the blob from now on. It also resets the blob's age, so that

@@ -33,6 +33,8 @@ type Store struct {
 	syncEvery int64 // the constant of this name; smaller in tests
 
 	bases instances.Tally[string] // see baseImages
+
+	unknown Unknown
 }
 
 // Info describes a stored blob.

@@ -53,6 +53,11 @@ func allowHost[Req any](s *Server, method string, host func(*Req) structs.HostID
 	allowIf(s, method, func(_ state.Reader, caller rpc.Identity, req *Req) error { return caller.ActsFor(host(req)) })
 }
 
+// AllowHost is allowHost for the methods of other packages.
+func AllowHost[Req any](s *Server, method string, host func(*Req) structs.HostID) {
+	allowHost(s, method, host)
+}
+
 // allowIf opens a method to the hosts that are not locked out and that rule accepts.
 func allowIf[Req any](s *Server, method string, rule func(state.Reader, rpc.Identity, *Req) error) {
 	rpc.Authorize(s.rpc, method, func(ctx context.Context, caller rpc.Identity, req *Req) error {

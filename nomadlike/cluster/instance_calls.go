@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
@@ -43,6 +44,14 @@ func (s *Server) CommandOutput(ctx context.Context, ins *instances.Instance, off
 func (s *Server) Diagnostics(ctx context.Context, ins *instances.Instance) (*instances.Diagnostics, error) {
 	return callHostOf[instances.Diagnostics](ctx, s, ins, "Client.Diagnostics", &instances.DiagnosticsRequest{
 		HostID: ins.HostID, InstanceID: ins.ID})
+}
+
+// diskSessionTimeout lets a slow store flush the disks of an import.
+const diskSessionTimeout = 5 * time.Minute
+
+// DiskSession passes a request of an export or import to the host that has the disks open.
+func (s *Server) DiskSession(ctx context.Context, req *backups.SessionRequest) (*backups.SessionReply, error) {
+	return callHost[backups.SessionReply](ctx, s, req.HostID, diskSessionTimeout, "Client.DiskSession", req)
 }
 
 // ConsoleEndpoint returns the address of a console from the instance's host. If the console listens

@@ -13,6 +13,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
+// RootKey returns this server's root key. Its serial is 0 until the server has that of the cluster.
+func (s *Server) RootKey() rootkey.Key { return s.node.Keys().Root() }
+
 // ensureRootKey brings the newest root key to all servers, and creates the first one.
 func (s *Server) ensureRootKey(ctx context.Context, all []nomadlike.PeerStatus) error {
 	if s.format() < fsm.FormatTrust {

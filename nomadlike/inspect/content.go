@@ -17,6 +17,15 @@ const (
 	Zstd  = "zstd"
 )
 
+// Archives in which disks are published.
+const (
+	Tar = "tar"
+	Zip = "zip"
+)
+
+// vma is the archive of Proxmox's backups.
+const vma = "VMA"
+
 type signature struct {
 	at   int64
 	text string
@@ -27,8 +36,12 @@ var compressions = []signature{{0, "\x1f\x8b\x08", Gzip}, {0, "\xfd7zXZ\x00", XZ
 	{0, "\x28\xb5\x2f\xfd", Zstd}, {0, "\x50\x2a\x4d\x18", Zstd}, // pzstd begins with a skippable frame
 	{0, "\x04\x22\x4d\x18", "lz4"}, {0, "LZIP", "lzip"}, {0, "\x89LZO", "lzop"}, {0, "\x5d\x00\x00", "lzma"}}
 
-var archives = []signature{{257, "ustar", "a tar archive"}, {0, "PK\x03\x04", "a zip archive"},
-	{0, "7z\xbc\xaf\x27\x1c", "a 7z archive"}, {0, "Rar!\x1a\x07", "a rar archive"}}
+var archives = []signature{{257, "ustar", Tar}, {0, "PK\x03\x04", Zip}, {0, "7z\xbc\xaf\x27\x1c", "7z"},
+	{0, "Rar!\x1a\x07", "rar"}, {0, "VMA\x00", vma}}
+
+// layouts are what a disk without a partition table begins with. FAT and NTFS have a boot sector.
+var layouts = []signature{{0x438, "\x53\xef", "ext"}, {0, "XFSB", "XFS"}, {0, "hsqs", "SquashFS"},
+	{0x400, "\xe2\xe1\xf5\xe0", "EROFS"}, {0, "LUKS\xba\xbe", "LUKS"}, {sector, "LABELONE", "LVM"}}
 
 func imageOf(head []byte) image { return image{bytes.NewReader(head), int64(len(head))} }
 
@@ -43,6 +56,16 @@ func match(head []byte, all []signature) string {
 
 // Compression returns the name of the program that has compressed a file, or "".
 func Compression(head []byte) string { return match(head, compressions) }
+
+// Archive returns the kind of archive that a file is, or "".
+func Archive(head []byte) string { return match(head, archives) }
+
+// HasLayout reports whether a raw disk begins with a partition table, a boot sector or a common file system.
+func HasLayout(head []byte) bool {
+	return (hasBootSector(head) && !isKernel(head)) || match(head, layouts) != ""
+}
+
+func hasBootSector(head []byte) bool { return imageOf(head).has(510, "\x55\xaa") }
 
 // Format returns the disk format of a file. Unlike Inspect it takes a fixed VHD for raw, because its
 // signature is at the end.
@@ -62,8 +85,11 @@ func NoDisk(head []byte) (what, remedy string) {
 	if name := Compression(head); name != "" {
 		return "compressed with " + name, "unpack it first"
 	}
-	if name := match(head, archives); name != "" {
-		return name, "extract the disk from it first"
+	if Archive(head) == vma {
+		return "a VMA backup of Proxmox", "get its disks with `vma extract` first"
+	}
+	if name := Archive(head); name != "" {
+		return "a " + name + " archive", "extract the disk from it first"
 	}
 	switch media := http.DetectContentType(bytes.TrimPrefix(head, []byte("\ufeff"))); {
 	case len(head) == 0:
@@ -86,7 +112,7 @@ func LeastSize(head []byte) int64 {
 	switch m, format := imageOf(head), Format(head); {
 	case format == ISO && len(head) >= HeadSize && head[0x8000] == 1: // a primary volume descriptor
 		return int64(littleEndian.Uint32(head[0x8050:])) * int64(littleEndian.Uint16(head[0x8080:]))
-	case format != Raw || len(head) < 2*sector || !m.has(510, "\x55\xaa"):
+	case format != Raw || len(head) < 2*sector || !hasBootSector(head):
 		return 0
 	case m.has(sector, "EFI PART"): // the last sector has the backup of the header
 		return int64(min(littleEndian.Uint64(head[sector+32:]), 1<<53)+1) * sector

@@ -195,7 +195,7 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 	if err != nil {
 		return 0, err
 	}
-	if info.Unsafe == errShort.Error() {
+	if info.Truncated() {
 		return 0, structs.Errorf(structs.KindInvalid, "The image data %s. Download or copy it again.", info.Unsafe)
 	}
 	if info.Unsafe != "" {
@@ -204,9 +204,7 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 				"creates one).",
 			info.Unsafe)
 	}
-	switch containerFormat {
-	case "", "bare", "ami", "aki", "ari":
-	default:
+	if !isPlainContainer(containerFormat) {
 		return 0, nil
 	}
 	if slices.Equal(info.Formats, []string{diskFormat}) {
@@ -235,6 +233,9 @@ func Check(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64
 		"disk_format to %s, or upload data of the format %s.", found, diskFormat, found, diskFormat)
 }
 
+// isPlainContainer reports whether Glance's container format f means that the data is the disk itself.
+func isPlainContainer(f string) bool { return f == "" || f == "bare" || f == "ami" || IsBootFile(f) }
+
 // isRawClaim reports whether Glance's disk format f means plain bytes.
 func isRawClaim(f string) bool { return f == Raw || f == "ami" || f == "aki" || f == "ari" }
 
@@ -250,3 +251,6 @@ var (
 	bigEndian    = binary.BigEndian
 	littleEndian = binary.LittleEndian
 )
+
+// Truncated reports whether the image is unsafe because its end is missing.
+func (i Info) Truncated() bool { return i.Unsafe == errShort.Error() }

@@ -17,8 +17,11 @@ func isVMDK(m image) bool {
 		return true
 	}
 	b, err := m.bytes(0, int(min(m.size, 512)))
-	return err == nil && bytes.HasPrefix(b, []byte("# Disk DescriptorFile"))
+	return err == nil && IsDescriptor(b)
 }
+
+// IsDescriptor reports whether a file is the text of a VMDK image whose data is in other files.
+func IsDescriptor(head []byte) bool { return bytes.HasPrefix(head, []byte("# Disk DescriptorFile")) }
 
 // readVMDK accepts the two types that consist of a single file: monolithicSparse and
 // streamOptimized.
@@ -50,6 +53,14 @@ func readVMDK(m image) (finding, error) {
 	}
 	if err := checkVMDKDescriptor(d); err != nil {
 		return finding{}, err
+	}
+	// QEMU looks for the word anywhere in these sectors, also in a comment, and wherever the descriptor is.
+	scanned, err := m.bytes(vmdkSector, int(min(20*vmdkSector, m.size-vmdkSector)))
+	if err != nil {
+		return finding{}, err
+	}
+	if text, _, _ := bytes.Cut(scanned, []byte{0}); bytes.Contains(text, []byte("parentFileNameHint")) {
+		return finding{}, errors.New("is a VMDK image that names a parent")
 	}
 	return finding{virtualSize: int64(sectors) * vmdkSector}, checkVMDKTables(m, h)
 }

@@ -20,7 +20,7 @@ const (
 
 var (
 	fromServer    = limits{bytes: maxFrame}
-	clientRequest = limits{bytes: 4 << 20, values: true}
+	clientRequest = limits{bytes: 4<<20 + 4<<10, values: true} // a chunk of a backup, and its header
 	clientReply   = limits{bytes: maxFrame, values: true}
 )
 

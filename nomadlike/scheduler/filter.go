@@ -52,7 +52,7 @@ type liveFilter interface {
 // always has the filters that cannot be disabled, in order. They do what Nova's Placement service
 // does. computeFilter precedes traits and capacity, of which an unhealthy driver may report none.
 var always = []filter{requestedHost{}, availabilityZone{}, avoidHosts{}, moveHosts{}, computeFilter{},
-	placementTraits{}, placementCapacity{}, networkFilter{}, volumeStoreFilter{}, jobFilter{}}
+	restoreHosts{}, placementTraits{}, placementCapacity{}, networkFilter{}, volumeStoreFilter{}, jobFilter{}}
 
 // known has the filters that can be enabled with ClusterSettings.Filters.
 var known = []filter{allHostsFilter{}, impliedFilter("ComputeFilter"), computeCapabilitiesFilter{},

@@ -43,6 +43,7 @@ type Request struct {
 	Restriction  string     // networks.Restriction of one of the ports, or ""
 	JobNeeds     string     // jobs.Group.NeedsOfHost of its slot, or ""
 	JobFormat    fsm.Format // jobs.Group.HostFormat
+	Restores     bool       // a backup is yet to be written to the guest
 	Stores       []string   // of the instance's volumes; "" is any store
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
@@ -84,6 +85,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req := requestFor(ins, flavor, host)
 	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
+	req.Restores = ins.Incomplete != nil || op.Args.Restore != nil
 	req.Stores = volumes.InstanceStores(r, ins.ID)
 	if hasEncryptedTPM(r, ins, flavor) { // an older host could not read its state
 		req.require(hardware.EncryptsTPM)
@@ -128,9 +130,7 @@ func poolTraits(r state.Reader, move *Move) []string {
 	if h == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(h.Traits), func(trait string) bool {
-		return !strings.HasPrefix(trait, "CUSTOM_CEPH_POOL_")
-	})
+	return h.PoolTraits()
 }
 
 // hasEncryptedTPM reports whether an instance keeps a TPM with a flavor, and its host encrypts that.

@@ -89,4 +89,6 @@ type (
 	VolumeTypeID string
 	// BackupID identifies a backup of a volume.
 	BackupID string
+	// InstanceBackupID identifies a backup of an instance with all its disks.
+	InstanceBackupID string
 )

@@ -107,6 +107,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The state has not been saved for more than a day.
+      - alert: KilonovaInstanceBackupsOverdue
+        expr: max without (instance) (kilonova_backup_overdue_instances) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Instances lack a current backup of their policy.
+      - alert: KilonovaInstanceBackupsDamaged
+        expr: max without (instance) (kilonova_backups_faulty{status!="failed"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Backups of instances cannot be restored.
       - alert: KilonovaObjectsLost
         expr: max without (instance) (kilonova_objects_lost) > 0
         labels: {severity: critical}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -45,6 +46,8 @@ type Cmd struct {
 	Groups []uint32
 	// MemoryMiB limits the program's data. Default: 2048.
 	MemoryMiB int
+	// Grace is the time between SIGTERM and SIGKILL when the context of Run ends. Default: SIGKILL at once.
+	Grace time.Duration
 
 	trusted bool // the program keeps the agent's user
 	outputs []*os.File
@@ -55,6 +58,13 @@ type Cmd struct {
 func Command(program string, args ...string) *Cmd {
 	c := &Cmd{Cmd: exec.Command(program, args...), User: FirstUser + 1 + rand.IntN(users), MemoryMiB: 2048}
 	c.Env, c.WaitDelay = environment(), 10*time.Second
+	return c
+}
+
+// Trusted is Command for a program that parses no image of a user, and keeps the agent's user.
+func Trusted(program string, args ...string) *Cmd {
+	c := Command(program, args...)
+	c.trusted = true
 	return c
 }
 
@@ -98,9 +108,16 @@ func (c *Cmd) wait(ctx context.Context, kill func()) error {
 	case err := <-ended:
 		return err
 	case <-ctx.Done():
-		kill()
-		return <-ended
 	}
+	if c.Grace > 0 && c.Process.Signal(syscall.SIGTERM) == nil {
+		select {
+		case err := <-ended:
+			return err
+		case <-time.After(c.Grace):
+		}
+	}
+	kill()
+	return <-ended
 }
 
 // Close releases the program's files, and makes its outputs private.

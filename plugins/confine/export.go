@@ -17,17 +17,29 @@ import (
 // Export calls use with a raw node that has the content of an image. A confined qemu-nbd parses the
 // image meanwhile, so the program that reads the node can have keys and write disks.
 func Export(ctx context.Context, path, format string, use func(Node) error) error {
+	return ExportPart(ctx, path, format, 0, 0, func(socket string) error {
+		return use(Node{"driver": "raw", "file": Node{"driver": "nbd", "server": Node{"type": "unix", "path": socket}}})
+	})
+}
+
+// ExportPart is Export for an image in size bytes at an offset of a file, such as a member of a tar archive. use
+// gets the socket of the NBD server. size is a multiple of 512; 0 is the whole file.
+func ExportPart(ctx context.Context, path, format string, offset, size int64, use func(socket string) error) error {
 	return serve(ctx, func(c *Cmd) error {
 		file, err := c.Input(path)
+		if size > 0 {
+			file = Node{"driver": "raw", "offset": offset, "size": size, "file": file}
+		}
 		image := Node{"driver": format, "file": file}
-		if format == "qcow2" {
+		switch format {
+		case "qcow2", "vmdk":
 			image["backing"] = nil
+		case "vpc": // by the geometry of some writers, QEMU would cut the end off
+			image["force_size_calc"] = "current_size"
 		}
 		c.Args = append(c.Args, "--read-only", Name(image))
 		return err
-	}, func(socket string) error {
-		return use(Node{"driver": "raw", "file": Node{"driver": "nbd", "server": Node{"type": "unix", "path": socket}}})
-	})
+	}, use)
 }
 
 // Share calls use with the socket of an NBD server for a disk, in a new directory. The server keeps the
@@ -50,7 +62,7 @@ func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string
 	}
 	defer os.RemoveAll(dir)
 	socket := filepath.Join(dir, "nbd")
-	listener, err := listen(socket)
+	listener, err := Listen(socket)
 	if err != nil {
 		return err
 	}
@@ -74,7 +86,8 @@ func serve(ctx context.Context, prepare func(*Cmd) error, use func(socket string
 	return err
 }
 
-func listen(socket string) (*os.File, error) {
+// Listen returns a listening Unix socket for the ExtraFiles of a program. The caller removes its path.
+func Listen(socket string) (*os.File, error) {
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: socket})
 	if err != nil {
 		return nil, err

@@ -145,6 +145,9 @@ const (
 	Volumes Part = "volumes"
 	// RootVolume is Volumes for a guest with a root volume and no image. It need not boot.
 	RootVolume Part = "root_volume"
+	// OpenDisks: disks are written while the guest is off and read back in each state; calls that change
+	// the guest close them. Needs OpenDisks in Capabilities. With Volume it also restores a root volume.
+	OpenDisks Part = "open_disks"
 )
 
 var checks = []struct {
@@ -180,6 +183,7 @@ var checks = []struct {
 	{Devices, checkDevices},
 	{Volumes, checkVolumes},
 	{RootVolume, checkRootVolume},
+	{OpenDisks, checkOpenDisks},
 }
 
 // Run runs every part as a parallel subtest.

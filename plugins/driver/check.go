@@ -54,6 +54,9 @@ func (c *Capabilities) checkMethods(d Driver) error {
 	if _, ok := d.(GuestAgentProber); ok {
 		known = append(known, MethodProbeGuestAgent)
 	}
+	if _, ok := d.(DiskOpener); ok {
+		known = append(known, MethodOpenDisks)
+	}
 	for i, m := range c.Methods {
 		if !slices.Contains(known, m) {
 			return wrong("capabilities", fmt.Sprintf("Methods[%d]", i), m,

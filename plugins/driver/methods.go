@@ -14,6 +14,9 @@ const MethodResetLinks = "ResetLinks"
 // MethodProbeGuestAgent is the name that a GuestAgentProber adds to Capabilities.Methods.
 const MethodProbeGuestAgent = "ProbeGuestAgent"
 
+// MethodOpenDisks is the name that a DiskOpener adds to Capabilities.Methods.
+const MethodOpenDisks = "OpenDisks"
+
 // OptionalMethods returns the names of the Driver methods that a driver may lack, sorted: those of
 // Unsupported. Beside them, only the methods of optional interfaces belong in Capabilities.Methods.
 func OptionalMethods() []string {

@@ -44,6 +44,9 @@ type Volume struct {
 	BootIndex int       // the firmware boots from the lowest; 0: the root volume; -1: not bootable
 	Cache     CacheMode // "" leaves the choice to the driver
 	Limits    *VolumeLimits
+	// SizeBytes is the size in the cluster's record, for a driver that cannot ask the storage. Only
+	// OpenDisks has it.
+	SizeBytes int64
 	// Encryption is nil for a volume that the guest's hypervisor need not decrypt.
 	Encryption *VolumeEncryption
 

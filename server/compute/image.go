@@ -86,6 +86,9 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 			root.Properties = imageOnVolume(img.Properties).Properties
 			root.MinMemoryMiB = img.MinMemoryMiB
 		}
+		if spec.backup != nil {
+			root = imageOnVolume(spec.backup.ImageProperties)
+		}
 		img, ins.Flavor.RootOnVolume = root, true
 	case img == nil:
 		return nil, invalid("Missing imageRef attribute")

@@ -63,6 +63,7 @@ type CreateSpec struct {
 	Hints           map[string]any // for the scheduler; values as encoding/json decodes them
 
 	regional regionFields
+	backup   *FromBackup
 }
 
 // Created describes new instances.
@@ -102,6 +103,12 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec CreateS
 	}
 	if err := spec.regional.apply(model, spec.MaxCount); err != nil {
 		return nil, err
+	}
+	if err := spec.backup.apply(rd, model); err != nil {
+		return nil, err
+	}
+	if spec.backup != nil && spec.backup.DryRun {
+		return nil, checkRoom(rd, model)
 	}
 	ids, err := s.createAll(ctx, caller, rd, model, spec.MinCount, spec.MaxCount)
 	if err != nil {
@@ -265,6 +272,7 @@ type template struct {
 	disks     []volumes.DiskSpec
 	password  string // of the guests' administrator
 	slot      *instances.SlotRef
+	backup    *FromBackup
 	regionFields
 }
 
@@ -384,6 +392,7 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 			ID: structs.EvaluationID(nomadlike.NewClusteredUUID()), InstanceID: ins.ID, OperationID: op.ID,
 			Status: instances.EvalPending, Attempt: 1, CreatedAt: now, UpdatedAt: now})
 	}
+	model.backup.addTo(req)
 	return req
 }
 

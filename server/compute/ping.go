@@ -128,7 +128,7 @@ func (s *Service) ResetNetwork(ctx context.Context, caller policy.Caller, id str
 		return err
 	case ins.Locked && !caller.IsAdmin():
 		return conflict("Instance %s is locked", ins.ID)
-	case ins.HostID == "" || ins.OperationID != "":
+	case ins.HostID == "" || ins.Occupied(rd):
 		return notReady(ins)
 	case len(networks.ExternalPorts(rd, id)) > 0:
 		return errNotSupported

@@ -32,7 +32,7 @@ type BackupSpec struct {
 func (s *Service) Snapshot(ctx context.Context, caller policy.Caller, id structs.InstanceID,
 	spec SnapshotSpec) (structs.ImageID, error) {
 	rd, ins, err := s.Instance(ctx, caller, RuleCreateImage, id)
-	if err == nil && ins.Flavor.RootOnVolume && ins.OperationID != "" { // the image lists its volumes
+	if err == nil && ins.Flavor.RootOnVolume && ins.Occupied(rd) { // the image lists its volumes
 		if err = s.inTurn(ctx, id, func() error { return s.requireSettledDevices(ctx, id) }); err == nil {
 			rd, ins, err = s.Instance(ctx, caller, RuleCreateImage, id)
 		}

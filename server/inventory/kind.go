@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/authorities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -49,10 +50,12 @@ var kinds = []kind{
 	newKind("job", api.FateDeleted, jobs.OfProject, nil),
 	newKind("rollout", api.FateDeleted, inTable[jobs.Rollout]("job_rollouts"), nil),
 	newKind("secret", api.FateDeleted, jobs.Secrets, nil),
+	newKind("backup-policy", api.FateDeleted, backups.PoliciesOf, nil),
 	newKind("vpn", api.FateDeleted, inTable[authorities.VPN]("vpns"), nil),
 	newKind("launch-template", api.FateDeleted, ec2s.Templates, nil),
 	newKind("import", api.FateStays, inTable[ec2s.Import]("ec2_imports"), (*purge).diskImport),
 	newKind("instance", api.FateStays, instances.Instances, (*purge).instance),
+	newKind("backup", api.FateStays, ownBackups, (*purge).instanceBackup),
 	newKind("orphan", api.FateStays, unknownGuests, (*purge).orphan),
 	newKind("instance-pointer", api.FateStays, regions.Pointers, (*purge).pointer),
 	newKind("server-group", api.FateStays, instances.ServerGroups, (*purge).serverGroup),
@@ -107,6 +110,11 @@ func unknownGuests(rd state.Reader, p structs.ProjectID) iter.Seq[*instances.Orp
 		ins := instances.GetInstance(rd, o.Guest.InstanceID)
 		return o.Guest.Origin != nil && o.Guest.Origin.ProjectID == p && (ins == nil || ins.Deleted())
 	})
+}
+
+// ownBackups leaves out the backups that another cloud keeps.
+func ownBackups(rd state.Reader, p structs.ProjectID) iter.Seq[*backups.Backup] {
+	return state.Where(backups.OfProject(rd, p), func(b *backups.Backup) bool { return !b.ReadOnly(rd) })
 }
 
 // ownImages leaves out the records of the images in an external Glance.

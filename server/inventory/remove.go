@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -37,6 +38,13 @@ func (p *purge) instance(ins *instances.Instance) error {
 		InstanceID: ins.ID, ProjectID: p.caller.ProjectID, UserID: p.caller.UserID, RequestID: p.caller.RequestID}
 	return propose(p, commands.OperationCreate,
 		&instances.OperationCreateRequest{Operation: op, Admin: true, Now: p.now})
+}
+
+func (p *purge) instanceBackup(b *backups.Backup) error {
+	if b.Status == backups.Deleting {
+		return nil
+	}
+	return propose(p, commands.BackupDelete, &commands.BackupDeleteRequest{ID: b.ID})
 }
 
 func (p *purge) orphan(o *instances.Orphan) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
+	"github.com/kilonova-cloud/kilonova/server/internal/schedule"
 )
 
 // parseBatch reads the block that says how a group of a batch job is executed.
@@ -23,6 +24,9 @@ func parseBatch(in scope, spec *api.GroupSpec, g *jobs.Group) {
 		if block.given {
 			in.add(block.path, "a batch job has no %s block", block.name)
 		}
+	}
+	if spec.Backup != "" {
+		in.add("backup", "a batch job has no backups")
 	}
 	b, in := cmp.Or(spec.Batch, &api.BatchSpec{}), in.only("batch")
 	g.Batch = jobs.Batch{Timeout: in.duration("timeout", b.Timeout, day, time.Second, 365*day),
@@ -42,10 +46,10 @@ func parseStarts(top scope, spec *api.JobSpec, out *jobs.Spec) {
 		if !out.Batch {
 			in.add("", `a periodic block needs type = "batch"`)
 		}
-		if _, err := location(out.Periodic.TimeZone); err != nil {
+		if _, err := schedule.Location(out.Periodic.TimeZone); err != nil {
 			in.add("time_zone", "%v", err)
 		}
-		if _, err := scheduleOf(&jobs.Periodic{Cron: p.Cron, TimeZone: "UTC"}); err != nil {
+		if _, err := schedule.Parse(p.Cron, "UTC"); err != nil {
 			in.add("cron", "%v", err)
 		}
 	}

@@ -28,6 +28,7 @@ func parseService(in scope, spec *api.GroupSpec, g *jobs.Group) {
 		g.Checks = append(g.Checks, parseCheck(at, &c))
 	}
 	g.Budget = parseBudget(in.only("budget"), cmp.Or(spec.Budget, &api.BudgetSpec{}), len(g.Volumes) > 0)
+	g.Backup = spec.Backup
 	g.Update = parseUpdate(in.only("update"), cmp.Or(spec.Update, &api.UpdateSpec{}))
 	g.Repair = parseRepair(in.only("repair"), cmp.Or(spec.Repair, &api.RepairSpec{}))
 }

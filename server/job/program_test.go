@@ -207,13 +207,6 @@ func TestMistakesInAProgram(t *testing.T) {
 	}
 }
 
-func TestSundayIsSeven(t *testing.T) {
-	t.Parallel()
-	for days, want := range map[string]string{"7": "0", "5-7,2": "5,6,0,2", "1-7/3": "1,4,0", "*/7": "*/7"} {
-		require.Equal(t, "7 7 * 7 "+want, withSundayZero("7 7 * 7 "+days))
-	}
-}
-
 func TestInterruptedRunsKeepTheirOutput(t *testing.T) {
 	withRunners(t, func(t *testing.T, c *cloud) {
 		c.run(withCommand(batchOf(2, api.BatchSpec{}), "sum"))

@@ -105,7 +105,7 @@ func (st step) with(a action) step {
 	return st
 }
 
-func (s situation) busy() bool { return s.ins.OperationID != "" }
+func (s situation) busy() bool { return s.ins.Occupied(s.rd) }
 
 func (s situation) hostIs(status instances.HostStatus) bool {
 	return s.host != nil && s.host.Status == status
@@ -214,6 +214,8 @@ func (s situation) heldBy() string {
 	case !own && (ins.Task == instances.TaskPoweringOff || ins.VM == instances.VMStopped && s.stoppedByUser()),
 		!own && ins.VM == instances.VMResized && ins.Power != instances.PowerRunning:
 		return wasStopped
+	case ins.Incomplete != nil && !s.busy():
+		return "the restore of its backup has broken off: complete that, or delete the instance"
 	case ins.Power != instances.PowerRunning && !s.busy() && s.Rival(s.rd) != nil:
 		return jobs.RivalReason(s.Rival(s.rd))
 	case (ins.VM == instances.VMStopped || ins.VM == instances.VMError) && !s.busy() && s.inDoubt():
@@ -426,10 +428,11 @@ func (s situation) stoppedByUser() bool {
 	return op.Kind == instances.OpStop && op.Status != instances.OpFailed
 }
 
-// newest returns the newest operation of the instance that has one of the kinds, if any are given, or nil.
+// newest returns the newest operation of the instance that has one of the kinds, or nil. Without kinds it
+// skips only backups.
 func (s situation) newest(kinds ...instances.OperationKind) *instances.Operation {
 	for op := range instances.OperationsOfInstance(s.rd, s.InstanceID) {
-		if len(kinds) == 0 || slices.Contains(kinds, op.Kind) {
+		if (len(kinds) == 0 && !op.Kind.Yields()) || slices.Contains(kinds, op.Kind) {
 			return op
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/agext/levenshtein"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -120,6 +121,14 @@ func (c candidates) suggest(name string) string {
 		return ""
 	}
 	return fmt.Sprintf(" Did you mean %q?", best)
+}
+
+func backupPolicies(rd state.Reader, project structs.ProjectID) candidates {
+	all := candidates{}
+	for p := range backups.PoliciesOf(rd, project) {
+		all[p.Name] = []string{p.Name}
+	}
+	return all
 }
 
 // names has the objects that a caller may name in a spec.

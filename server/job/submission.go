@@ -99,6 +99,10 @@ func (s *Service) check(ctx context.Context, caller policy.Caller, rd state.Read
 		} else if err := jobs.CheckSlotNames(rd, sub.job.Key, v, g.Name); err != nil {
 			top.block("group", i, g.Name).add("name", "%v", err)
 		}
+		if g.Backup != "" {
+			known := backupPolicies(rd, sub.job.ProjectID)
+			known.find(top.block("group", i, g.Name), "backup", "backup policy", g.Backup)
+		}
 		first := instanceOf(g, &jobs.Slot{Key: sub.job.Key, Group: g.Name})
 		_, err := s.Compute.PlanGroup(ctx, unprivileged(caller), rd, first, 1)
 		if structs.IsKind(err, structs.KindInvalid) {

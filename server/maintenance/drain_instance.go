@@ -39,7 +39,7 @@ func (t *turn) followInstance(k *task) {
 		k.kind = instances.OpConfirmResize
 	case t.stop != "":
 		k.become(moves.Stays, t.stop)
-	case ins.OperationID != "":
+	case ins.Occupied(t.rd):
 		op := cmp.Or(instances.GetOperation(t.rd, ins.OperationID), &instances.Operation{})
 		k.wait("", fmt.Sprintf("it waits for operation %s (%s)", ins.OperationID, op.Kind))
 	case unconfirmed && moves.GetDrain(t.rd, m.SourceID).Active() && t.confirms(m):

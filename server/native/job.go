@@ -108,7 +108,7 @@ func formOf(t reflect.Type) map[string]any {
 		return map[string]any{"type": []string{"string", "integer"}}
 	case t == reflect.TypeFor[api.Command]():
 		return map[string]any{"type": []string{"string", "array"}, "items": formOf(t.Elem())}
-	case t.Kind() == reflect.String || t == reflect.TypeFor[[]byte]():
+	case t.Kind() == reflect.String || t == reflect.TypeFor[[]byte]() || t == reflect.TypeFor[api.Time]():
 		return map[string]any{"type": "string"}
 	case t.Kind() == reflect.Bool:
 		return map[string]any{"type": "boolean"}

@@ -55,6 +55,9 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 		if !admin && o.ErrorKind == structs.KindNoCapacity { // the scheduler's examples name hosts
 			v.Error = "No valid host was found."
 		}
+		if !admin && o.Kind.OpensDisks() {
+			v.Error = commands.TransferCause(o)
+		}
 	}
 	if admin {
 		v.HostID = string(o.HostID)

@@ -88,11 +88,11 @@ func planSpec(req *api.PlanRequest) (compute.PlanSpec, error) {
 		switch {
 		case (v.VolumeID == "") == (v.SizeGiB == 0) || v.VolumeID != "" && v.Type != "":
 			return spec, httpapi.BadRequest("invalid volume (want volume_id, or size_gib with an optional type)")
-		case v.Boot && (v.VolumeID == "") == (req.ImageID == ""):
-			return spec, httpapi.BadRequest("invalid boot volume (want image_id for a new one, and none otherwise)")
+		case v.Boot && v.VolumeID != "" && req.ImageID != "":
+			return spec, httpapi.BadRequest("invalid boot volume (want image_id only for a new one)")
 		case v.VolumeID != "":
 			d.SourceType, d.UUID = "volume", v.VolumeID
-		case v.Boot:
+		case v.Boot && req.ImageID != "":
 			d.SourceType, d.UUID, spec.ImageID = "image", req.ImageID, ""
 		}
 		if v.Boot {

@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image"
@@ -27,6 +28,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
 // Options configure the service.
@@ -40,6 +42,10 @@ type Options struct {
 	Compute *compute.Service
 	// Jobs answers the routes that change jobs.
 	Jobs *job.Service
+	// Backups answers the routes of backups, their policies, imports and exports.
+	Backups *backup.Service
+	// Volumes creates the volumes that get one disk of a backup. It is nil with an external Block Storage service.
+	Volumes *volume.Service
 	// Images copies images from other regions; nil with an external Glance.
 	Images *image.Service
 	// Maintenance answers the routes of drains and of the rebalancer.
@@ -92,7 +98,8 @@ func Services(o Options) []*httpapi.Service {
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
-		s.inventoryRoutes(), s.secretRoutes()))
+		s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
+		s.importRoutes(), s.exportRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }
@@ -127,7 +134,7 @@ func (s *service) routes() []httpapi.Route {
 			Handler: s.lostObjects},
 		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
 			Handler: s.saveSnapshot, Raw: true, Audited: true},
-		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:restore"),
+		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: ruleRestoreState,
 			Query: restoreQuery, Handler: restoreSnapshot, Raw: true},
 
 		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: hostsQuery, Handler: listHosts},

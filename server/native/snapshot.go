@@ -22,6 +22,9 @@ const snapshotUploadTimeout = 10 * time.Minute
 // passphraseHeader has the passphrase of a snapshot.
 const passphraseHeader = "X-Kilonova-Passphrase"
 
+// ruleRestoreState is the rule of all routes that replace the state.
+var ruleRestoreState = httpapi.Admin("kilonova:operator:snapshot:restore")
+
 var restoreQuery = flagsQuery("force", "allow_running", "allow_other_cluster", "allow_authority")
 
 func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
@@ -62,7 +65,7 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRestore(r, f, content); err != nil {
+	if err := checkRestore(r, &f.Info, content.State); err != nil {
 		return nil, err
 	}
 	if err := r.Reauthenticate(); err != nil {
@@ -74,7 +77,7 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 
 // checkRestore protects a cluster that is in use from a wrong file or address. The refusal names each risk with
 // the flag that accepts it.
-func checkRestore(r *httpapi.Request, f *backup.File, content *backup.Content) error {
+func checkRestore(r *httpapi.Request, f *backup.Info, saved []byte) error {
 	st, err := r.Core.Read(r.Context())
 	if err != nil {
 		return err
@@ -99,7 +102,7 @@ func checkRestore(r *httpapi.Request, f *backup.File, content *backup.Content) e
 		risks = append(risks, fmt.Sprintf("The snapshot has running operations (%d). Most would fail, and their "+
 			"instances may need repair: use another snapshot, or give -allow-running.", f.Running))
 	}
-	if !flag(r, "allow_authority") && restoresAuthority(st, content) {
+	if !flag(r, "allow_authority") && restoresAuthority(st, saved) {
 		risks = append(risks, "This region is authoritative, and would go back to the snapshot's users, projects and "+
 			"regions. The other regions would stop following it: promote another region first, or give "+
 			"-allow-authority. A new cluster needs that flag also after a promotion.")
@@ -112,10 +115,10 @@ func checkRestore(r *httpapi.Request, f *backup.File, content *backup.Content) e
 
 // restoresAuthority reports whether other regions follow the one that is restored. A new cluster knows no regions, so
 // the snapshot decides there.
-func restoresAuthority(st state.Reader, content *backup.Content) bool {
+func restoresAuthority(st state.Reader, snapshot []byte) bool {
 	if len(regions.Names(st)) == 1 {
 		saved := state.NewStore()
-		if err := saved.Restore(bytes.NewReader(content.State)); err != nil {
+		if err := saved.Restore(bytes.NewReader(snapshot)); err != nil {
 			return false // the restore refuses it, with the cause
 		}
 		st = saved.Snapshot()

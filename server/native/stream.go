@@ -77,6 +77,8 @@ var streamed = map[string]func(entity any, c *policy.Caller, all bool) any{
 		}
 		return nil
 	},
+	"backups":         streamBackup,
+	"backup_policies": streamBackupPolicy,
 	"volumes": func(v any, c *policy.Caller, all bool) any {
 		if x, ok := v.(*volumes.Volume); ok && (all || x.ProjectID == c.ProjectID) {
 			return viewVolume(x)

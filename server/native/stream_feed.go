@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -232,6 +233,10 @@ func entityID(entity any) any {
 	case *volumes.Volume:
 		return v.ID
 	case *volumes.Snapshot:
+		return v.ID
+	case *backups.Backup:
+		return v.ID
+	case *backups.Policy:
 		return v.ID
 	}
 	return entity // a pointer, so that no event replaces another

@@ -162,7 +162,9 @@ func TestOrderOfEvents(t *testing.T) {
 // here if Nova sends nothing.
 func TestEveryOperationHasEvents(t *testing.T) {
 	t.Parallel()
-	silent := map[instances.OperationKind]bool{instances.OpSetPassword: true, instances.OpExtendVolume: true}
+	silent := map[instances.OperationKind]bool{instances.OpSetPassword: true, instances.OpExtendVolume: true,
+		instances.OpSaveBackup: true, instances.OpRestoreBackup: true, instances.OpExportDisks: true,
+		instances.OpImportDisks: true}
 	for _, kind := range operation.Kinds() {
 		require.True(t, specByKind[kind] != nil != silent[kind], "%s: add its notifications to operationSpecs",
 			kind)

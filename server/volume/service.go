@@ -16,9 +16,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image/signature"
+	"github.com/kilonova-cloud/kilonova/server/image/store"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -27,6 +29,10 @@ type Options struct {
 	Images Images
 	// ImageLimits apply to each project for which Keystone has no limit; nil is no limit.
 	ImageLimits images.ImageLimits
+	// Stores have the data of backups; nil is the servers' own store alone.
+	Stores *store.Set
+	// RootKey returns the cluster's present root key. Without it, backups have no exported records.
+	RootKey func() rootkey.Key
 }
 
 // Service is the Block Storage service on a cluster. It is safe for concurrent use and has no state

@@ -91,6 +91,23 @@ func Copy(ctx context.Context, source, target Disk, targetIsZero bool) error {
 	return err
 }
 
+// Serve calls use with the socket of an NBD server that has a volume as its guest sees it. use must flush
+// what it writes.
+func Serve(ctx context.Context, v *driver.Volume, writable bool, use func(socket string) error) error {
+	d, err := DiskOf(v)
+	if err != nil {
+		return err
+	}
+	args := []string{"--read-only"}
+	if writable {
+		args = []string{"--discard=unmap"}
+	}
+	if d.Passphrase != nil {
+		args = append(args, "--object", "secret,file=/dev/stdin,id="+secretID)
+	}
+	return confine.Share(ctx, d.Passphrase, append(args, d.Node.name()), use)
+}
+
 // Size returns the number of bytes that a guest sees.
 func Size(ctx context.Context, d Disk) (size int64, err error) {
 	if d.foreign != "" {

@@ -78,7 +78,7 @@ func Services(p Parts) []*httpapi.Service {
 	all = append(all, s3api.Services(p.S3)...)
 	all = append(all, placementapi.Services()...)
 	p.Native.ExternalNetworks = p.Network == nil
-	p.Native.Images = p.Image
+	p.Native.Images, p.Native.Volumes = p.Image, p.Volume
 	all = append(all, native.Services(p.Native)...)
 	all = append(all, native.RegionServices(p.Regions, p.BootstrapSecret)...)
 	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))

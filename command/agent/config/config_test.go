@@ -74,7 +74,7 @@ func TestFullFixtureReachesTheConfig(t *testing.T) {
 	// What the fixture cannot tell apart: roles that -dev has too, what no setting says, and settings
 	// that conflict with others.
 	require.ElementsMatch(t, []string{"server.enabled", "client.enabled", "temp_data_dir",
-		"client.hosts", "tls.auto", "telemetry.token_file"},
+		"client.hosts", "tls.auto", "telemetry.token_file", "server.backup.local"},
 		except(same, "tls.verify_server_hostname"))
 	require.Equal(t, "server.north.kilonova", conf.ServerName())
 	require.Equal(t, []string{"-v"}, conf.Plugin("acme").Args)

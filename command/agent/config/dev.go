@@ -53,6 +53,7 @@ func (f *Flags) devSettings() []setting {
 		{"bind_addr", "127.0.0.1", "-dev"},
 		{"server.enabled", true, "-dev"},
 		{"server.bootstrap_expect", 1, "-dev"},
+		{"server.backup.local", true, "-dev"},
 		{"client.enabled", !f.noHosts, "-dev"},
 		{"client.drivers", []string{f.devDriver()}, "-dev"},
 	}

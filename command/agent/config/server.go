@@ -108,6 +108,7 @@ type Server struct {
 	EC2           EC2           `hcl:"ec2,block"`
 	S3            S3            `hcl:"s3,block"`
 	Image         Image         `hcl:"image,block"`
+	Backup        Backup        `hcl:"backup,block"`
 	Network       ServerNetwork `hcl:"network,block"`
 	Volume        ServerVolume  `hcl:"volume,block"`
 	Identity      Identity      `hcl:"identity,block"`
@@ -224,6 +225,7 @@ func (r *resolver) server() {
 	r.aws()
 	r.identity()
 	r.image()
+	r.backup()
 	r.serverNetwork()
 	r.dns()
 	r.serverVolume()

@@ -187,11 +187,16 @@ func (q QemuImg) runOn(ctx context.Context, d *domain.Disk, command []string, ar
 // withChain calls use with a name like that of ChainOf. The base is a user's image, so only a confined
 // program parses it.
 func (q QemuImg) withChain(ctx context.Context, d *domain.Disk, use func(name string) error) error {
+	return q.withNode(ctx, d, func(n confine.Node) error { return use(confine.Name(n)) })
+}
+
+// withNode is withChain for a node.
+func (q QemuImg) withNode(ctx context.Context, d *domain.Disk, use func(confine.Node) error) error {
 	if err := checkDataFile(d); err != nil {
 		return err
 	}
 	if d.Base == nil || d.Base.Format == "raw" {
-		return use(ChainOf(d))
+		return use(nodeOf(d))
 	}
 	// QEMU adds the path in a header to the options of the backing node, unless they have a path themselves.
 	// An empty layer in between has one, and none in its header.
@@ -211,7 +216,7 @@ func (q QemuImg) withChain(ctx context.Context, d *domain.Disk, use func(name st
 	return confine.Export(ctx, d.Base.Path, d.Base.Format, func(content confine.Node) error {
 		top, between := nodeOf(d), nodeOf(layer)
 		top["backing"], between["backing"] = between, content
-		return use(confine.Name(top))
+		return use(top)
 	})
 }
 

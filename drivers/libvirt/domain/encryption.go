@@ -31,6 +31,12 @@ func KeySecrets(spec *driver.InstanceSpec) []Secret {
 		newSecret(spec.InstanceID, ownSecrets, secretTPM, spec.Key)}
 }
 
+// ScratchSecret returns the secret with the key of temporary copies of an instance's disks, and its UUID.
+func ScratchSecret(instanceID string, key []byte) (Secret, string) {
+	const owner = ".scratch"
+	return newSecret(instanceID, owner, secretLUKS, key), secretUUID(instanceID, owner, secretLUKS)
+}
+
 func luks(secret string) *libvirtxml.DomainDiskEncryption {
 	return &libvirtxml.DomainDiskEncryption{Format: "luks",
 		Secrets: []libvirtxml.DomainDiskSecret{{Type: "passphrase", UUID: secret}}}

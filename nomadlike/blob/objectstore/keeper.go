@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -31,12 +33,8 @@ const (
 	retryAfter, lostRetryAfter = 5, 600
 )
 
-const (
-	// keepUnknown is how long files stay in unknown/, for the case that the wrong state was restored.
-	keepUnknown = 7 * 24 * time.Hour
-	// parallelCopies is the number of blobs that a repair copies at once.
-	parallelCopies = 8
-)
+// parallelCopies is the number of blobs that a repair copies at once.
+const parallelCopies = 8
 
 // keeper makes this server's files match the state. It reads all files and records only at the start, after a
 // restore, and when the voters change. Otherwise it looks at what has changed.
@@ -212,6 +210,9 @@ func (k *keeper) isPinned(id objects.BlobID) bool {
 
 // remove removes the files of deleted blobs.
 func (k *keeper) remove(r state.Reader) (err error) {
+	if backups.HoldsData(r) {
+		return nil
+	}
 	for id, due := range k.deleted {
 		if time.Now().Before(due) || k.isPinned(id) {
 			continue
@@ -231,7 +232,7 @@ func (k *keeper) remove(r state.Reader) (err error) {
 func (k *keeper) purge() {
 	err := k.walk("unknown", func(_ objects.BlobID, path string) error {
 		info, err := os.Stat(path)
-		if err == nil && time.Since(info.ModTime()) > keepUnknown {
+		if err == nil && time.Since(info.ModTime()) > blob.KeepUnknown {
 			err = os.Remove(path)
 		}
 		return err

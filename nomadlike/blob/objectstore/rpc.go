@@ -165,7 +165,16 @@ func (s *Store) fetch(ctx context.Context, p objects.Piece, replace bool, fill f
 	if !replace && s.has(p.Blob, p.Size) {
 		return nil
 	}
-	staged, final := filepath.Join(s.cfg.Dir, "staging", string(p.Blob)), s.path(p.Blob)
+	if err := s.stage(p, s.path(p.Blob), fill); err != nil {
+		return err
+	}
+	s.noteArrival(p.Blob)
+	return diskError(atomicfile.Sync(filepath.Dir(s.path(p.Blob))))
+}
+
+// stage gives the bytes that fill writes the name final. The caller holds the blob's lock, and syncs the folder.
+func (s *Store) stage(p objects.Piece, final string, fill func(io.Writer) error) error {
+	staged := filepath.Join(s.cfg.Dir, "staging", string(p.Blob))
 	w, err := s.createFile(staged, p.Blob, p.Size)
 	if err != nil {
 		return err
@@ -178,10 +187,8 @@ func (s *Store) fetch(ctx context.Context, p objects.Piece, replace bool, fill f
 	}
 	if err != nil {
 		_ = os.Remove(staged) // or the next start does
-		return diskError(err)
 	}
-	s.noteArrival(p.Blob)
-	return diskError(atomicfile.Sync(filepath.Dir(final)))
+	return diskError(err)
 }
 
 func (s *Store) receive(ctx context.Context, req *storeRequest, w io.Writer) (err error) {

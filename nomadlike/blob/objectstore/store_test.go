@@ -22,10 +22,13 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -413,7 +416,7 @@ func TestRestoreKeepsNewerFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, random(3), got)
 
-	long := time.Now().Add(-keepUnknown - time.Hour)
+	long := time.Now().Add(-blob.KeepUnknown - time.Hour)
 	require.NoError(t, os.Chtimes(filepath.Join(s.dir, "unknown", string(piece.Blob)), long, long))
 	s.stop()
 	c.start(0, true)
@@ -561,4 +564,20 @@ func TestFailingRoundShows(t *testing.T) {
 	restarted, err := New(s.cfg, dutytest.Refusing{Core: c.core})
 	require.NoError(t, err)
 	dutytest.Fails(t, "settling of uploads: "+dutytest.Refusal, restarted.Run)
+}
+
+func TestBackupOfTheCloudHoldsDeletedData(t *testing.T) {
+	c := newCluster(t, 1, 0)
+	s := c.servers[0]
+	held := c.put(s, "held", random(10))
+	c.core.Write(func(tx *state.Txn) {
+		require.NoError(t, backups.Begin(tx, backups.Backup{ID: "b", Key: backups.Key{Kind: backups.KindCloud}}, nil))
+	})
+	c.delete("held")
+	require.Never(t, func() bool { return s.files("blobs") == 0 }, 200*time.Millisecond, 5*time.Millisecond)
+	data, err := s.read(0, held.Size, held)
+	require.NoError(t, err)
+	require.Equal(t, random(10), data)
+	c.core.Write(func(tx *state.Txn) { backups.End(tx, "b", backups.Failed, "", "") })
+	require.Eventually(t, func() bool { return s.files("blobs") == 0 }, time.Minute, 5*time.Millisecond)
 }

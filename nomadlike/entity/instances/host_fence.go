@@ -1,6 +1,9 @@
 package instances
 
 import (
+	"slices"
+	"strings"
+
 	"iter"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -71,6 +74,13 @@ func (h *Host) CheckFenceable() error {
 
 // StopsGuests reports whether the host can be relied on to stop the guests of its StopList.
 func (h *Host) StopsGuests() bool { return h.SelfFences && h.DriverHealthy }
+
+// PoolTraits returns the traits that name the pools of Ceph in which the host keeps local disks. These outlast it.
+func (h *Host) PoolTraits() []string {
+	return slices.DeleteFunc(slices.Clone(h.Traits), func(trait string) bool {
+		return !strings.HasPrefix(trait, "CUSTOM_CEPH_POOL_")
+	})
+}
 
 // ProvesOff reports whether the guest of an instance cannot run on the host once that is down.
 func (h *Host) ProvesOff(ins *Instance) bool {

@@ -206,6 +206,9 @@ type Instance struct {
 	Remodelled bool `codec:"remod,omitempty" since:"15"`
 	// ImageMinMemory is the min_ram of the image in MiB, copied at the build; 0 if it has none or is not known.
 	ImageMinMemory int64 `codec:"imgm,omitempty" since:"16,drop"`
+	// Incomplete is set from before the first write of a restore or import until its success. Meanwhile the
+	// guest must not start.
+	Incomplete *Restore `codec:"inc,omitempty" since:"16"`
 }
 
 // RescuedSince returns when a rescued instance has entered the rescue. For a rescue from before

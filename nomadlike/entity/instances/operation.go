@@ -44,6 +44,13 @@ const (
 	OpSnapshot OperationKind = "createImage"
 	OpBackup   OperationKind = "createBackup"
 
+	// Nova has no actions like these two, which copy all disks to a target of backups and back.
+	OpSaveBackup    OperationKind = "saveBackup"
+	OpRestoreBackup OperationKind = "restoreBackup"
+	// Nor has it these, during which a user reads or writes the disks through /v1.
+	OpExportDisks OperationKind = "exportDisks"
+	OpImportDisks OperationKind = "importDisks"
+
 	OpSoftDelete OperationKind = "soft-delete" // a delete that can be taken back for a while
 	OpRestore    OperationKind = "restore"
 
@@ -104,6 +111,12 @@ const (
 	StepPowerOff    StepName = "poweroff" // host: as stop, on the way to something else
 	StepSnapshot    StepName = "snapshot" // host: the root disk as of one moment is a file beside it
 	StepUpload      StepName = "upload"   // host: the file is an active image, and gone here
+
+	StepSave        StepName = "save"         // host: the target has all disks as of one moment
+	StepCheckBackup StepName = "check-backup" // host: all chunks of a backup can be read
+	StepFill        StepName = "fill"         // host: the disks of the stopped guest equal the backup
+	StepOffer       StepName = "offer"        // host: a user has read the disks as of one moment
+	StepReceive     StepName = "receive"      // host: what a user has written to the disks is flushed
 
 	StepPlug   StepName = "plug"   // host: the guest has an interface more
 	StepUnplug StepName = "unplug" // host: the guest has an interface less
@@ -226,6 +239,12 @@ type OperationArgs struct {
 	BareMetal bool `codec:"bm,omitempty" since:"15"`
 	// DataGiB is the size of the image or disks that the operation copies. It extends the deadlines of such steps.
 	DataGiB int64 `codec:"gib,omitempty" since:"16,drop"`
+	// Restore is what a restore of a backup writes. A build or evacuation with it leaves the guest off, and a
+	// restore follows.
+	// StayOff then keeps the guest off after that, too.
+	Restore *Restore `codec:"rst,omitempty" since:"16"`
+	// Disks has the driver's names of the disks that an export reads, the root disk first.
+	Disks []string `codec:"dsk,omitempty" since:"16"`
 }
 
 // PriorImage has the fields of an instance that describe its image before a rebuild. It is constant.

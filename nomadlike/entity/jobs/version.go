@@ -82,6 +82,8 @@ type Group struct {
 	Batch     Batch            `codec:"batch"`
 	// Program is set if Template.Runner is. In a service, the first check is then that of the runner.
 	Program *Program `codec:"prog,omitempty" since:"16" json:",omitempty"`
+	// Backup names a backup policy of the project that covers the group's instances.
+	Backup string `codec:"bak,omitempty" since:"16" json:",omitempty"`
 }
 
 // NeedsOfHost returns what the group needs of a host beyond running its guests, or "".

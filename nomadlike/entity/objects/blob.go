@@ -90,6 +90,9 @@ var (
 // GetBlob returns a blob, or nil.
 func GetBlob(r state.Reader, id BlobID) *Blob { return blobTable.Get(r, string(id)) }
 
+// Blobs iterates over all blobs, by id.
+func Blobs(r state.Reader) iter.Seq[*Blob] { return blobTable.All(r) }
+
 // BlobCount returns the number of blobs.
 func BlobCount(r state.Reader) int { return blobTable.Len(r) }
 

@@ -89,11 +89,14 @@ func (v *Volume) assignment(r state.Reader, host structs.HostID) *Assignment {
 		!v.Jobs[0].awaitsStaging(r) {
 		a.Job = new(v.Jobs[0])
 		a.addImages(r)
+		if a.Job.Kind == JobCreate && a.Job.Saved != nil {
+			a.Job.Kind = JobCreateFromSaved
+		}
 		if source := GetVolume(r, a.Job.SourceID); source != nil {
 			a.Source = &source.Layout
 		}
 	}
-	if v.Encrypted && (slices.Contains(v.Hosts, host) || a.Job != nil && a.Job.Writes()) {
+	if v.Encrypted && (slices.Contains(v.Hosts, host) || a.Job != nil && (a.Job.Writes() || a.Job.Kind == JobSave)) {
 		a.Passphrase = passphrase(r, v.ID)
 	}
 	return a

@@ -150,9 +150,14 @@ func beginBackup(tx *state.Txn, v *Volume, b *Backup, requestID string) {
 }
 
 func (b *Backup) queueImage(tx *state.Txn, id structs.ImageID, format string, properties map[string]string) {
-	images.PutImage(tx, &images.Image{ID: id, Name: "backup of volume " + string(b.VolumeID), Visibility: "private",
+	images.PutImage(tx, b.newImage(id, format, properties))
+}
+
+// newImage returns the image for the data or the index of a backup, without its data.
+func (b *Backup) newImage(id structs.ImageID, format string, properties map[string]string) *images.Image {
+	return &images.Image{ID: id, Name: "backup of volume " + string(b.VolumeID), Visibility: "private",
 		Status: images.ImageQueued, DiskFormat: format, ContainerFormat: "bare", Protected: true, Hidden: true,
-		Properties: properties, CreatedAt: b.CreatedAt, UpdatedAt: b.CreatedAt})
+		Properties: properties, CreatedAt: b.CreatedAt, UpdatedAt: b.CreatedAt}
 }
 
 // chooseBackupData gives the status backing-up to the volume or snapshot that is copied.

@@ -107,3 +107,30 @@ func TestBackupOfAnOlderHostHasAllDataAndNoIndex(t *testing.T) {
 	a := s.assignment()
 	require.Equal(t, []any{volumes.JobRestore, structs.ImageID("second")}, []any{a.Job.Kind, a.Image.ID})
 }
+
+func TestImportOfRecords(t *testing.T) {
+	s := newChainSite(t)
+	require.NoError(t, fsmtest.Propose(s.Machine, settings.FormatRaise,
+		&settings.FormatRaiseRequest{Format: fsm.FormatOwners}))
+	records := map[structs.BackupID]volumes.BackupRecord{}
+	for i, id := range []structs.BackupID{"full", "second"} {
+		_, err := s.backUp(id, "", structs.Time(10+i))
+		require.NoError(t, err)
+		record, err := volumes.ExportBackup(s.read(), volumes.GetBackup(s.read(), id))
+		require.NoError(t, err)
+		records[id] = *record
+	}
+	load := func(of, id structs.BackupID, project structs.ProjectID) error {
+		record := records[of]
+		record.Backup.ID, record.Backup.ProjectID = id, project
+		record.Passphrase = []byte("key")
+		return fsmtest.Propose(s.Machine, volumes.BackupImport, &volumes.BackupImportRequest{Record: record})
+	}
+	require.ErrorContains(t, load("full", "full", "new"), "exists already")
+	require.ErrorContains(t, load("full", structs.BackupID(s.v.ID), "new"), "another resource")
+	require.ErrorContains(t, load("second", "child", "new"), "lacks its parent")
+	require.NoError(t, load("full", "parent", "new"))
+	require.NoError(t, load("second", "child", "new"))
+	require.EqualValues(t, "parent", volumes.GetBackup(s.read(), "child").ParentID)
+	require.EqualValues(t, 2, volumes.QuotaUsage(s.read(), "new")[volumes.QuotaBackups])
+}

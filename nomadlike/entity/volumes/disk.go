@@ -205,7 +205,10 @@ func InstanceStores(r state.Reader, ins structs.InstanceID) (names []string) {
 // UnreachableDisk returns a volume of an instance whose data no host that is up has, or "".
 func UnreachableDisk(r state.Reader, ins structs.InstanceID) structs.VolumeID {
 	for a := range InstanceDisks(r, ins) {
-		if !a.External && !GetVolume(r, a.VolumeID).Reachable(r) {
+		if a.External {
+			continue
+		}
+		if v := GetVolume(r, a.VolumeID); !v.Reachable(r) || v.BeingRestored() {
 			return a.VolumeID
 		}
 	}

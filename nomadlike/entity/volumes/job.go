@@ -32,11 +32,14 @@ const (
 	JobUnmanage       JobKind = "unmanage volume"
 	JobManageSnapshot JobKind = "manage snapshot"
 	JobMove           JobKind = "migrate volume" // only of a Move
+	JobSave           JobKind = "save volume to a backup target"
 
 	// Assignments have these in place of JobRestore and JobCreate if the backup is an increment, so that
 	// older hosts refuse them.
 	JobRestoreChain    JobKind = "restore incremental backup"
 	JobCreateFromChain JobKind = "create volume from incremental backup"
+	// JobCreateFromSaved replaces a JobCreate with Saved for the same reason.
+	JobCreateFromSaved JobKind = "create volume from a backup target"
 
 	// These are actions of messages only.
 	ActionAttach JobKind = "attach volume"
@@ -57,8 +60,10 @@ type Job struct {
 	// ImageID is the image that the job reads or writes. With BackupID it has the backup's data.
 	ImageID  structs.ImageID  `codec:"i,omitempty"`
 	BackupID structs.BackupID `codec:"b,omitempty"`
-	Hints    *Hints           `codec:"h,omitempty"` // of JobCreate
-	Zone     string           `codec:"z,omitempty"` // that the user of JobCreate asked for
+	// Saved is the disk in a backup target that JobSave writes, or that JobCreate reads.
+	Saved *SavedDisk `codec:"svd,omitempty" since:"16"`
+	Hints *Hints     `codec:"h,omitempty"` // of JobCreate
+	Zone  string     `codec:"z,omitempty"` // that the user of JobCreate asked for
 	// Failed are the hosts on which JobCreate has failed.
 	Failed []structs.HostID `codec:"f,omitempty"`
 	// HeldFor is an instance whose guest must freeze its file systems before the job begins.
@@ -76,12 +81,14 @@ type Job struct {
 // it.
 func (j *Job) Writes() bool {
 	return j.Kind == JobCreate || j.Kind == JobReimage || j.Kind == JobRestore || j.Kind == JobRevert ||
-		j.Kind == JobManage || j.Kind == JobRestoreChain || j.Kind == JobCreateFromChain
+		j.Kind == JobManage || j.Kind == JobRestoreChain || j.Kind == JobCreateFromChain ||
+		j.Kind == JobCreateFromSaved
 }
 
 // Copies reports whether the job moves all data of the volume.
 func (j *Job) Copies() bool {
-	return j.ImageID != "" || j.SourceID != "" || j.Kind == JobManage || j.Kind == JobUnmanage || j.Kind == JobMove
+	return j.ImageID != "" || j.SourceID != "" || j.Kind == JobManage || j.Kind == JobUnmanage || j.Kind == JobMove ||
+		j.Saved != nil
 }
 
 // Outcome is how a job has ended.
@@ -126,6 +133,7 @@ var endings = map[JobKind]ending{
 	JobBackup:         {during: BackingUp, apply: backedUp},
 	JobRestore:        {during: RestoringBackup, failed: ErrorRestoring, apply: restored},
 	JobMeasure:        {apply: measured},
+	JobSave:           {apply: saved},
 }
 
 // maxPlacements limits on how many hosts the creation of a volume is tried.
@@ -252,7 +260,7 @@ func endJob(tx *state.Txn, v *Volume, err *structs.Error, now structs.Time) {
 	if e.apply != nil {
 		e.apply(tx, v, &j, err, now)
 	}
-	if err != nil {
+	if err != nil && j.Kind != JobSave { // the record of the backup has the cause
 		addMessage(tx, v, &j, err.Kind, publicCause(err), err.Message, now)
 	}
 }

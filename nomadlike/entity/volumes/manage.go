@@ -117,7 +117,7 @@ func beginUnmanage(r state.Reader, v *Volume, requestID string) error {
 	if err := cmp.Or(v.CheckUngrouped("unmanage it"), checkUnused(r, v, false)); err != nil {
 		return err
 	}
-	if len(v.Jobs) > 0 || v.Migration == MigrationRunning || v.Doubt != nil || !v.Reachable(r) {
+	if v.hasWork() || v.Migration == MigrationRunning || v.Doubt != nil || !v.Reachable(r) {
 		return Invalid("volume", "The data of volume %s is busy or cannot be reached. Try again later.", v.ID)
 	}
 	v.Status = Unmanaging

@@ -127,7 +127,7 @@ func (v *Volume) checkMayLeaveStore(r state.Reader, first *Attachment) error {
 		return Invalid("volume", "Volume %s must not have several attachments to %s.", v.ID, action)
 	case v.NoData || !v.Reachable(r):
 		return Invalid("volume", "The data of volume %s cannot be reached now.", v.ID)
-	case len(v.Jobs) > 0 || v.Unmeasured || first != nil && first.Disk != nil && first.Disk.Pending != nil:
+	case v.hasWork() || v.Unmeasured || first != nil && first.Disk != nil && first.Disk.Pending != nil:
 		return Invalid("volume", "Volume %s has work under way. Try again when that has ended.", v.ID)
 	}
 	return nil

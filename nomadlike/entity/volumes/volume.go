@@ -156,6 +156,8 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 		for i := range v.Jobs {
 			if j := &v.Jobs[i]; j.BackupID != "" && j.Writes() {
 				keys.Add(string(j.BackupID))
+			} else if j.Saved != nil && j.Writes() {
+				keys.Add(string(j.Saved.BackupID))
 			}
 		}
 	}),
@@ -202,6 +204,7 @@ func edit(r state.Reader, id structs.VolumeID) (*Volume, error) {
 
 // putVolume writes a volume, and keeps the usage of quotas and stores and the remnants in step.
 func putVolume(tx *state.Txn, v *Volume, now structs.Time) {
+	v.yieldSave(tx, now)
 	v.UpdatedAt, v.Retired = now, v.Retired && v.unused()
 	account(tx, GetVolume(tx, v.ID), v)
 	volumeTable.Put(tx, v)

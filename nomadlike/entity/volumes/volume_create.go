@@ -25,6 +25,8 @@ type Spec struct {
 	Origin     Origin               `codec:"o"`
 	Hints      Hints                `codec:"h"`
 	GroupID    string               `codec:"grp,omitempty" since:"11"`
+	// Saved has the data of a volume without an origin.
+	Saved *SavedDisk `codec:"svd,omitempty" since:"16"`
 	// KeyID and Passphrase are random, and used if the type is encrypted. A volume from an encrypted
 	// origin gets the origin's passphrase.
 	KeyID      string `codec:"kid,omitempty"`
@@ -63,12 +65,12 @@ func newVolume(tx *state.Txn, s *Spec, requestID string, now structs.Time) (*Vol
 	v := &Volume{Layout: Layout{ID: s.ID, SizeGiB: s.SizeGiB, Encrypted: t.Encryption != nil},
 		Attributes: s.Attributes, ProjectID: s.ProjectID, UserID: s.UserID, TypeID: t.ID, Status: Creating,
 		Zone: s.Zone, Multiattach: t.Multiattach(), Origin: s.Origin, CreatedAt: now}
-	job := Job{Kind: JobCreate, RequestID: requestID, Hints: &s.Hints, Zone: s.Zone}
+	job := Job{Kind: JobCreate, RequestID: requestID, Hints: &s.Hints, Zone: s.Zone, Saved: s.Saved}
 	from, err := originOf(tx, s.Origin, &job)
 	if err != nil {
 		return nil, err
 	}
-	if err := v.inherit(from); err != nil {
+	if err := cmp.Or(v.inherit(from), s.Saved.check(tx)); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(t.CheckSize(v.SizeGiB), checkSize(tx, v.ProjectID, v.SizeGiB),

@@ -62,6 +62,11 @@ func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
 				return nil, err
 			}
 		}
+		if op.Args.Restore != nil {
+			if err := restoreToNew(tx, ins, &op, r.Disks[i]); err != nil {
+				return nil, err
+			}
+		}
 		ids[i] = ins.ID
 	}
 	var connected []*networks.Port
@@ -217,7 +222,7 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 				cleanedUp(tx, old)
 				continue
 			}
-			if s.Generation > old.Generation || old.OperationID != "" || old.Deleted() ||
+			if s.Generation > old.Generation || old.Occupied(tx) || old.Deleted() ||
 				restartAfterLease(tx, old, s, r.Now) {
 				continue
 			}

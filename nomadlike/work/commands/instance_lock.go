@@ -61,6 +61,7 @@ var InstanceReset = fsm.RegisterOnce(26, "instance-reset",
 		balance(tx, ins, before)
 		before = holds(tx, ins)
 		ins.VM, ins.Task, ins.OperationID, ins.UpdatedAt = r.VM, instances.TaskNone, "", r.Now
+		ins.Incomplete = nil // a restored state may not know that the restore has completed
 		if old.VM == instances.VMSoftDeleted && settings.Reached(tx, fsm.FormatTrust) {
 			ins.DeletedAt = 0
 			settleQuota(tx, ins, before) // it counts again

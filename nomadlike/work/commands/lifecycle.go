@@ -70,7 +70,7 @@ func checkLifecycle(tx *state.Txn, ins *instances.Instance, r *instances.Operati
 	op := &r.Operation
 	rules := protectionAgainst(tx, ins, r)
 	switch op.Kind {
-	case instances.OpDelete, instances.OpSoftDelete, instances.OpRebuild:
+	case instances.OpDelete, instances.OpSoftDelete, instances.OpRebuild, instances.OpRestoreBackup:
 		if rules.Has(instances.NoDelete) {
 			refused := op.Kind
 			if refused == instances.OpSoftDelete {

@@ -99,6 +99,9 @@ func own(tx *state.Txn, ins *instances.Instance, op *instances.Operation) {
 	if f := op.Args.NewFlavor; f != nil {
 		ins.Flavor = *f
 	}
+	if op.Args.Restore != nil { // the new guest of an evacuation has blank disks
+		markIncomplete(tx, ins, op.Args.Restore)
+	}
 }
 
 // trackMigration writes what the operation's progress means to its migration.

@@ -64,6 +64,9 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if deletion, err := checkSoftDelete(tx, ins, t); deletion != "" || err != nil {
 		return deletion, err
 	}
+	if err := checkBackupWork(tx, ins, &r.Operation); err != nil {
+		return "", err
+	}
 	if err := cmp.Or(checkReady(tx, ins, t), keepEncrypted(tx, ins, t, r)); err != nil {
 		return "", err
 	}
@@ -83,7 +86,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := notBusy(tx, ins, t); err != nil {
 		return "", err
 	}
-	supersede(tx, ins, fmt.Sprintf("superseded by %s %s", r.Operation.Kind, r.Operation.ID), r.Now)
+	supersede(tx, ins, supersededBy(&r.Operation), r.Now)
 	if t.ClosesMigration {
 		r.Operation.SourceID = otherHost(tx, ins)
 	}
@@ -124,12 +127,13 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 }
 
 // protectGuests refuses an operation that could start a second guest or replace a newer one. It may
-// add a step to op.
+// add a step to op, or keep its guest off.
 func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, op *instances.Operation) error {
 	if err := cmp.Or(requireNoOrphan(tx, ins, t), requireReports(tx, ins, t), requireNoSwap(tx, ins, t)); err != nil {
 		return err
 	}
 	if t.FromDown {
+		op.Args.StayOff = op.Args.StayOff || ins.Incomplete != nil || op.Args.Restore != nil
 		if id := volumes.UnreachableDisk(tx, ins.ID); id != "" {
 			return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: no host that is up has the "+
 				"data of its volume %s. Start the host of that volume again.", ins.ID, id)
@@ -175,6 +179,9 @@ func notBusy(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
 	running := instances.GetOperation(tx, ins.OperationID)
 	// what ends a migration finds that it no longer waits
 	if running == nil || running.Status.Final() || ins.Task != instances.TaskNone || t.Allow.AnyTask || t.Ends {
+		return nil
+	}
+	if running.Kind.Yields() && !t.Kind.Yields() {
 		return nil
 	}
 	return instances.Busy(t.Action, running)
@@ -231,6 +238,7 @@ func set[T any](dst *T, v *T) {
 
 func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 	now structs.Time) (structs.OperationID, error) {
+	yield(tx, old, &op, now)
 	if operation.Of(op.Kind).Builds {
 		h := instances.GetHost(tx, old.HostID)
 		op.Args.BareMetal = h != nil && h.Whole(settings.GetClusterSettings(tx))
@@ -255,6 +263,10 @@ func begin(tx *state.Txn, old *instances.Instance, op instances.Operation,
 	return op.ID, nil
 }
 
+func supersededBy(next *instances.Operation) string {
+	return fmt.Sprintf("superseded by %s %s", next.Kind, next.ID)
+}
+
 // supersede cancels what runs on the instance.
 func supersede(tx *state.Txn, ins *instances.Instance, why string, now structs.Time) {
 	if running := instances.GetOperation(tx, ins.OperationID); running != nil && !running.Status.Final() {
@@ -268,6 +280,7 @@ func supersede(tx *state.Txn, ins *instances.Instance, why string, now structs.T
 		}
 		settleSnapshots(tx, cancelled, now)
 		settleDisks(tx, cancelled, now)
+		settleBackup(tx, cancelled)
 		if h := buildsOn(running); h != "" {
 			instances.AddHostBuilding(tx, h, -1)
 		}
@@ -411,6 +424,9 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 		if step, ok := operation.Lookup(op); ok {
 			ins.Task = step.Task
 		}
+		if op.Step == instances.StepFill {
+			markIncomplete(tx, ins, op.Args.Restore)
+		}
 		instances.PutInstance(tx, ins)
 	case steps.Undoes:
 		instances.PutInstance(tx, ins) // its task is what it was: the operation goes on
@@ -438,6 +454,7 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	if op.Status.Final() {
 		trackBoot(tx, op)
 		settleDisks(tx, op, now)
+		settleBackup(tx, op)
 		changeNextDisk(tx, ins.ID, now)
 	}
 }
@@ -519,6 +536,12 @@ func follow(tx *state.Txn, ins *instances.Instance, first *instances.Operation, 
 	next := instances.Operation{ID: id, InstanceID: ins.ID, ProjectID: first.ProjectID, UserID: first.UserID,
 		RequestID: first.RequestID, Kind: k}
 	next.Args.PriorVM = ins.VM
+	if k == instances.OpRestoreBackup {
+		next.Args.Restore, next.Args.StayOff = first.Args.Restore, first.Args.StayOff
+		if first.Kind == instances.OpEvacuate { // its own StayOff is always set
+			next.Args.StayOff = first.Args.PriorVM != instances.VMActive
+		}
+	}
 	if requireSuccessor(tx, ins, operation.Of(k), &next) != nil {
 		return
 	}

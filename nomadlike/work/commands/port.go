@@ -53,7 +53,7 @@ func detachDeletedPort(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 	}
 	// A paused guest cannot release a device, and the attempts would keep its user from unpausing it.
 	ins, t := instances.GetInstance(tx, id), operation.Of(instances.OpDetachInterface)
-	if ins == nil || ins.OperationID != "" || ins.VM == instances.VMPaused || checkReady(tx, ins, t) != nil {
+	if ins == nil || ins.Occupied(tx) || ins.VM == instances.VMPaused || checkReady(tx, ins, t) != nil {
 		return
 	}
 	derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%d/%d", ports[i].ID, ins.ModifyIndex, now)).String()

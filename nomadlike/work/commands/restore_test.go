@@ -225,7 +225,8 @@ func atStep(t *testing.T, kind instances.OperationKind, n int) (*world, *instanc
 		instances.OpStart: instances.OpStop, instances.OpRestore: instances.OpSoftDelete,
 		instances.OpUnpause: instances.OpPause, instances.OpResume: instances.OpSuspend,
 		instances.OpUnrescue: instances.OpRescue, instances.OpUnshelve: instances.OpShelve,
-		instances.OpConfirmResize: instances.OpMigrate, instances.OpRevertResize: instances.OpMigrate}
+		instances.OpConfirmResize: instances.OpMigrate, instances.OpRevertResize: instances.OpMigrate,
+		instances.OpRestoreBackup: instances.OpStop, instances.OpImportDisks: instances.OpStop}
 	switch {
 	case before[kind] != "":
 		w.run(id, before[kind])

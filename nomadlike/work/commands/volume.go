@@ -203,7 +203,7 @@ func changeNextDisk(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 	for _, listed := range slices.Collect(volumes.InstanceDisks(tx, id)) {
 		ins, a := instances.GetInstance(tx, id), volumes.GetAttachment(tx, listed.ID)
 		switch {
-		case a == nil || ins.OperationID != "":
+		case a == nil || ins.Occupied(tx):
 		case ins.HostID == "" && ins.LaunchedAt.IsZero(): // its build was cancelled
 			volumes.RemoveDisk(tx, a, false, now)
 		case a.Disk.Pending.Swaps():

@@ -38,7 +38,7 @@ func checkMayMoveDisk(tx *state.Txn, ins *instances.Instance) error {
 	case !slices.Contains(moveStates, ins.VM):
 		return volumes.Invalid("volume", "The instance %s of the volume must be active, paused, stopped or "+
 			"shelved_offloaded to move it to another store, but is %s.", ins.ID, ins.VM)
-	case ins.OperationID != "" || volumes.SwappingDisk(tx, ins.ID) != nil:
+	case ins.Occupied(tx) || volumes.SwappingDisk(tx, ins.ID) != nil:
 		return volumes.Invalid("volume", "The instance %s of the volume has work under way. Try again when that "+
 			"has ended.", ins.ID)
 	case ins.HostID != "" && checkReady(tx, ins, operation.Of(instances.OpSwapVolume)) != nil:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -117,12 +118,35 @@ func (w *world) start(id structs.InstanceID, k instances.OperationKind) (structs
 	if k == instances.OpResize {
 		op.Args.NewFlavor, op.Args.SameHost = &larger, w.sameHost
 	}
+	if k.OpensDisks() {
+		w.upgradeHostOf(id)
+	}
+	if k == instances.OpRestoreBackup {
+		op.Args.Restore = &instances.Restore{BackupID: w.backupOf(id)}
+	}
 	req := &instances.OperationCreateRequest{Now: w.now, Operation: op}
 	if k == instances.OpShelve {
 		req.Image = &images.Image{ID: structs.ImageID(w.id("image")), Status: images.ImageActive}
 		req.Operation.Args.NewImageID = req.Image.ID
 	}
 	return commands.OperationCreate.Propose(context.Background(), w, req)
+}
+
+// upgradeHostOf registers an instance's host again, with an agent of this version.
+func (w *world) upgradeHostOf(id structs.InstanceID) {
+	r := w.Store.Snapshot()
+	if ins := instances.GetInstance(r, id); ins != nil && ins.HostID != "" {
+		w.verify = true
+		w.addHost(instances.GetHost(r, ins.HostID).Name)
+	}
+}
+
+// backupOf records an available backup of an instance.
+func (w *world) backupOf(id structs.InstanceID) structs.InstanceBackupID {
+	b := backups.Backup{ID: structs.InstanceBackupID(w.id("backup")), ProjectID: "p", Content: &backups.Content{}}
+	commit(w, backups.Scan, &backups.ScanRequest{Key: backups.Key{Target: "t", SourceID: string(id)},
+		Found: []backups.Backup{b}})
+	return b.ID
 }
 
 // signal asks something of an instance's live migration.

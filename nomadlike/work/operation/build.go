@@ -20,15 +20,19 @@ var buildTables = []Table{
 			{Name: instances.StepSpawn, On: OnHost, Undo: instances.StepDestroy, Deadline: 5 * time.Minute, Retries: 1,
 				Backoff: time.Second, Elsewhere: true, Task: instances.TaskSpawning, Copies: true},
 		},
-		Done: func(ins *instances.Instance, _ *instances.Operation, _ instances.Outcome, now structs.Time) {
+		Done: func(ins *instances.Instance, op *instances.Operation, _ instances.Outcome, now structs.Time) {
 			ins.VM, ins.Power, ins.LaunchedAt = instances.VMActive, instances.PowerRunning, now
+			if op.Args.Restore != nil {
+				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
+			}
 		},
+		Then:   restoreIfAsked,
 		Breaks: always,
 		Advice: "Delete the instance and create it again; if that fails too, an administrator sees the cause.",
 	},
 	{
 		Kind: instances.OpDelete, Action: "delete", Event: "compute_terminate_instance", Deletes: true,
-		Allow: Allow{AnyTask: true},
+		Allow: Allow{AnyTask: true, Incomplete: true},
 		Steps: []Step{
 			{Name: instances.StepDestroy, On: OnHost, Removes: true, Deadline: 2 * time.Minute, Retries: 5,
 				Backoff: 5 * time.Second,
@@ -42,7 +46,7 @@ var buildTables = []Table{
 	},
 	{
 		Kind: instances.OpSoftDelete, Action: "delete", Event: "compute_soft_delete_instance",
-		ClosesMigration: true, Allow: Allow{AnyTask: true, Launched: true},
+		ClosesMigration: true, Allow: Allow{AnyTask: true, Launched: true, Incomplete: true},
 		Steps: []Step{
 			{Name: instances.StepPowerOff, On: OnHost, Deadline: time.Minute, Graceful: true, Retries: 1,
 				Backoff: time.Second, Task: instances.TaskSoftDeleting},
@@ -57,10 +61,13 @@ var buildTables = []Table{
 	},
 	{
 		Kind: instances.OpRestore, Action: "restore", Event: "compute_restore_instance", TakesQuota: true,
-		Allow: from(instances.VMSoftDeleted),
+		Allow: Allow{VM: []instances.VMState{instances.VMSoftDeleted}, Launched: true, Incomplete: true},
 		Steps: power(instances.StepStart, instances.TaskRestoring, ""),
 		Done: func(ins *instances.Instance, _ *instances.Operation, _ instances.Outcome, _ structs.Time) {
 			ins.VM, ins.Power, ins.DeletedAt = instances.VMActive, instances.PowerRunning, 0
+			if ins.Incomplete != nil {
+				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
+			}
 		},
 		Breaks: never,
 	},

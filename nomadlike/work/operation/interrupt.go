@@ -30,6 +30,11 @@ var interruptible = map[instances.OperationKind][]instances.StepName{
 	instances.OpAttachInterface: {instances.StepPlug},
 	instances.OpAttachVolume:    {instances.StepAttach},
 
+	instances.OpSaveBackup:    {instances.StepSave},
+	instances.OpRestoreBackup: {instances.StepCheckBackup, instances.StepFill},
+	instances.OpExportDisks:   {instances.StepOffer},
+	instances.OpImportDisks:   {instances.StepReceive},
+
 	// Not poweroff: the guest would finish its shutdown after the undo. Not boot: the guest may have
 	// written to the disk that the undo removes.
 	instances.OpResize:  {instances.StepPlace, instances.StepExport, instances.StepImport},

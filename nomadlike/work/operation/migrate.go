@@ -133,7 +133,7 @@ var migrateTables = []Table{
 		Moves:         instances.MigrationEvacuation,
 		MigrationDone: instances.MigrationDone, FromDown: true,
 		Allow: Allow{VM: []instances.VMState{instances.VMActive, instances.VMStopped, instances.VMError}, AnyTask: true,
-			Launched: true, NoLock: true},
+			Launched: true, NoLock: true, Incomplete: true},
 		Steps: []Step{
 			{Name: instances.StepPlace, On: OnScheduler, Deadline: time.Minute, Retries: 1,
 				Task:      instances.TaskRebuilding,
@@ -155,9 +155,13 @@ var migrateTables = []Table{
 				ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
 			}
 		},
+		Then: restoreIfAsked,
 		// As in Nova: the instance's host is down, and no other host runs it. An automatic
 		// evacuation leaves the instance as it is, so that it starts again when its host returns.
-		Breaks: func(op *instances.Operation, _ instances.Outcome) bool { return !op.Args.Automatic },
+		// So does one with a backup, which a job would otherwise replace before the next try.
+		Breaks: func(op *instances.Operation, _ instances.Outcome) bool {
+			return !op.Args.Automatic && op.Args.Restore == nil
+		},
 		Advice: "Evacuate it again once there is a host for it, or start its own host again; an administrator sees " +
 			"the cause.",
 	},

@@ -143,6 +143,8 @@ type Allow struct {
 	AnyTask  bool
 	Launched bool // the instance must have been launched
 	NoLock   bool // the operation may begin on a locked instance
+	// Incomplete lets the operation begin on an instance whose restore of a backup has not completed.
+	Incomplete bool
 }
 
 // Check returns an error with Nova's message if the operation may not begin on the instance.
@@ -160,7 +162,7 @@ func (t *Table) Check(ins *instances.Instance) error {
 	if t.Allow.Launched && ins.LaunchedAt.IsZero() {
 		return refuse("launched_at", "None")
 	}
-	return nil
+	return t.checkComplete(ins)
 }
 
 // Lacks returns the name of a driver method that the operation needs and that is not in methods, or
@@ -225,7 +227,7 @@ var undoSteps = map[instances.StepName]Step{
 
 // all has every table, in the order of Kinds.
 var all = slices.Concat(buildTables, powerTables, guestTables, imageTables, shelveTables, migrateTables,
-	deviceTables)
+	deviceTables, backupTables, sessionTables)
 
 // tables has every table by kind.
 var tables = func() map[instances.OperationKind]*Table {

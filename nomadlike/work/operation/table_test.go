@@ -36,6 +36,11 @@ var allowed = map[instances.OperationKind]struct{ vm, tasks string }{
 	instances.OpSnapshot:    {"active stopped paused suspended", ""},
 	instances.OpBackup:      {"active stopped paused suspended", ""},
 
+	instances.OpSaveBackup:    {"active stopped paused suspended", ""},
+	instances.OpRestoreBackup: {"stopped", ""},
+	instances.OpExportDisks:   {"active stopped paused suspended", ""},
+	instances.OpImportDisks:   {"stopped", ""},
+
 	instances.OpShelve:        {"active stopped paused suspended", ""},
 	instances.OpShelveOffload: {"shelved", ""},
 	instances.OpUnshelve:      {"shelved_offloaded", ""},
@@ -122,7 +127,9 @@ func TestTablesAreComplete(t *testing.T) {
 			require.False(t, names[s.Name], "%s has the step %s twice, so an outcome would be ambiguous", k, s.Name)
 			names[s.Name] = true
 			require.Positive(t, s.Deadline, "%s/%s has no deadline", k, s.Name)
-			require.LessOrEqual(t, s.Deadline, time.Hour)
+			if s.Needs != "OpenDisks" { // its host ends a transfer that makes no progress
+				require.LessOrEqual(t, s.Deadline, time.Hour)
+			}
 			if s.Undo != "" {
 				require.Contains(t, undoSteps, s.Undo)
 			}

@@ -9,8 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -19,31 +21,63 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/tasks"
 )
 
-// begin has functions for each kind: open creates a subject "s" that needs the work, and finish
+// subject is that of all tasks. It has the form that folders of backups need.
+const subject = "s/t"
+
+// begin has functions for each kind: open creates a subject that needs the work, and finish
 // writes the result of the last step to it.
 var begin = map[string]struct{ open, finish func(w *world) }{
 	"image-import": {func(w *world) {
 		do(w, images.ImageCreate.Propose, &images.ImageCreateRequest{Image: images.Image{ID: "i",
 			Status: images.ImageQueued}})
 		i := *images.GetImage(w.Store.Snapshot(), "i")
-		i.Status, i.TaskID = images.ImageImporting, "s"
+		i.Status, i.TaskID = images.ImageImporting, subject
 		do(w, images.ImageImportBegin.Propose, &images.ImageImportRequest{Image: i, IfIndex: i.ModifyIndex,
-			Task: images.ImageTask{ID: "s", ImageID: "i", Status: images.ImageTaskPending}})
+			Task: images.ImageTask{ID: subject, ImageID: "i", Status: images.ImageTaskPending}})
 	}, func(w *world) {
-		t := images.GetImageTask(w.Store.Snapshot(), "s")
-		do(w, images.ImageTaskWrite.Propose, &images.ImageTaskWriteRequest{ID: "s", Attempt: t.Attempt,
+		t := images.GetImageTask(w.Store.Snapshot(), subject)
+		do(w, images.ImageTaskWrite.Propose, &images.ImageTaskWriteRequest{ID: subject, Attempt: t.Attempt,
 			Status: images.ImageTaskSuccess, Now: w.now})
 	}},
 	"image-caching": {func(w *world) {
 		do(w, commands.HostRegister.Propose, &instances.HostRegisterRequest{Host: instances.Host{ID: "h", Name: "h"}})
 		do(w, instances.AggregateCreate.Propose, &instances.AggregateCreateRequest{UUID: "u", Name: "a"})
 		do(w, instances.AggregateAddHost.Propose, &instances.AggregateHostRequest{ID: 1, HostID: "h"})
-		do(w, commands.ImageCachingBegin.Propose, &instances.ImageCachingBeginRequest{ID: "s", AggregateID: 1,
+		do(w, commands.ImageCachingBegin.Propose, &instances.ImageCachingBeginRequest{ID: subject, AggregateID: 1,
 			Images: []structs.ImageID{"i"}})
 	}, func(w *world) {
-		do(w, commands.ImageCachingReport.Propose, &instances.ImageCachingReportRequest{ID: "s",
+		do(w, commands.ImageCachingReport.Propose, &instances.ImageCachingReportRequest{ID: subject,
 			Done: []instances.ImageCachingHost{{HostID: "h"}}, Now: w.now})
 	}},
+	"backup-prune": {func(w *world) {
+		w.addBackup()
+		do(w, commands.BackupDelete.Propose, &commands.BackupDeleteRequest{ID: "b"})
+	}, func(w *world) {
+		do(w, backups.Pruned.Propose, &backups.PrunedRequest{Key: backups.KeyOf(subject),
+			IDs: []structs.InstanceBackupID{"b"}})
+	}},
+	"backup-verify": {func(w *world) {
+		w.addBackup()
+		do(w, backups.Upkeep.Propose, &backups.UpkeepRequest{Key: backups.KeyOf(subject), Verify: true})
+	}, func(w *world) {
+		do(w, backups.Verified.Propose, &backups.VerifiedRequest{Verdicts: []backups.Verdict{{ID: "b"}}})
+	}},
+	"backup-cloud": {func(w *world) {
+		do(w, settings.FormatRaise.Propose, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
+		do(w, commands.BackupBegin.Propose, &commands.BackupRequest{
+			Backup: backups.Backup{ID: subject, Key: cloudFolder}})
+	}, func(w *world) {
+		do(w, backups.Scan.Propose, &backups.ScanRequest{Key: cloudFolder,
+			Found: []backups.Backup{{ID: subject, Content: &backups.Content{}}}})
+	}},
+}
+
+var cloudFolder = backups.Key{Target: "t", Kind: backups.KindCloud, SourceID: "c"}
+
+func (w *world) addBackup() {
+	do(w, settings.FormatRaise.Propose, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent})
+	do(w, backups.Scan.Propose, &backups.ScanRequest{Key: backups.KeyOf(subject),
+		Found: []backups.Backup{{ID: "b", Content: &backups.Content{}}}})
 }
 
 type world struct {
@@ -62,11 +96,12 @@ func do[Req, Resp any](w *world, propose func(context.Context, fsm.Proposer, *Re
 // claim claims the subject's task in its present state for a server.
 func (w *world) claim(k *tasks.Kind, id structs.ServerID) (*tasks.Task, error) {
 	c := steps.Claim{ServerID: id}
-	if t := tasks.Get(w.Store.Snapshot(), k.Name, "s"); t != nil {
+	if t := tasks.Get(w.Store.Snapshot(), k.Name, subject); t != nil {
 		c.Step, c.Attempt, c.Generation, c.Beat = t.Step, t.Attempt, t.Generation, t.Beat
 	}
 	w.now += structs.Time(time.Second)
-	return tasks.Claim.Propose(w.t.Context(), w, &tasks.ClaimRequest{Kind: k.Name, Subject: "s", Claim: c, Now: w.now})
+	return tasks.Claim.Propose(w.t.Context(), w, &tasks.ClaimRequest{Kind: k.Name, Subject: subject, Claim: c,
+		Now: w.now})
 }
 
 func (w *world) report(t *tasks.Task, o steps.Outcome) error {
@@ -95,13 +130,13 @@ func TestEveryStepFailsInTurn(t *testing.T) {
 						t.Parallel()
 						w := &world{t: t, Machine: fsmtest.New(), now: structs.Time(time.Hour)}
 						begin[k.Name].open(w)
-						require.Equal(t, []string{"s"}, open(w, k))
+						require.Equal(t, []string{subject}, open(w, k))
 						left, rounds := times, 0
 						for ; len(open(w, k)) > 0; rounds++ {
 							require.Less(t, rounds, 100, "the work does not end")
 							left = w.round(k, s.Name, outcome, left)
 						}
-						require.Nil(t, tasks.Get(w.Store.Snapshot(), k.Name, "s"))
+						require.Nil(t, tasks.Get(w.Store.Snapshot(), k.Name, subject))
 						_, err := w.claim(k, "x")
 						require.True(t, structs.IsKind(err, structs.KindConflict), "%v", err)
 						require.Equal(t, w.Bytes(t), w.Replay(t))
@@ -115,14 +150,14 @@ func TestEveryStepFailsInTurn(t *testing.T) {
 // round lets a server make one attempt. If the task is at the given step and left is not 0, the
 // attempt ends with outcome, or the server is lost if outcome is nil. round returns the new left.
 func (w *world) round(k *tasks.Kind, at steps.Name, outcome *steps.Outcome, left int) int {
-	before := tasks.Get(w.Store.Snapshot(), k.Name, "s")
+	before := tasks.Get(w.Store.Snapshot(), k.Name, subject)
 	t, err := w.claim(k, "a")
 	require.NoError(w.t, err)
 	if t.Status.Final() {
 		return left
 	}
 	if before != nil { // a second server that read the same state is refused
-		_, err := tasks.Claim.Propose(w.t.Context(), w, &tasks.ClaimRequest{Kind: k.Name, Subject: "s", Now: w.now,
+		_, err := tasks.Claim.Propose(w.t.Context(), w, &tasks.ClaimRequest{Kind: k.Name, Subject: subject, Now: w.now,
 			Claim: steps.Claim{ServerID: "b", Step: before.Step, Attempt: before.Attempt, Generation: before.Generation,
 				Beat: before.Beat}})
 		require.True(w.t, structs.IsKind(err, structs.KindConflict), "%v", err)
@@ -166,7 +201,7 @@ func TestImportFailsAfterLostServers(t *testing.T) {
 		_, err := w.claim(images.ImportTask, "a")
 		require.NoError(t, err)
 	}
-	task := images.GetImageTask(w.Store.Snapshot(), "s")
+	task := images.GetImageTask(w.Store.Snapshot(), subject)
 	require.Equal(t, images.ImageTaskFailure, task.Status)
 	require.Equal(t, "the import was begun 5 times and never came to its end: server a was lost", task.Message)
 	i := images.GetImage(w.Store.Snapshot(), "i")
@@ -181,14 +216,14 @@ func TestRenewal(t *testing.T) {
 	first, err := w.claim(commands.ImageCachingTask, "a")
 	require.NoError(t, err)
 	renew := func() error {
-		return fsmtest.Propose(w, tasks.Claim, &tasks.ClaimRequest{Kind: first.Kind, Subject: "s", Now: w.now,
+		return fsmtest.Propose(w, tasks.Claim, &tasks.ClaimRequest{Kind: first.Kind, Subject: subject, Now: w.now,
 			Claim: steps.Claim{ServerID: "a", Step: first.Step, Attempt: first.Attempt, Generation: first.Generation,
 				Renew: true}})
 	}
 	require.NoError(t, renew())
 	require.NoError(t, renew(), "a repeated renewal must succeed, because the server may not know the result of "+
 		"the first")
-	require.Equal(t, uint64(3), tasks.Get(w.Store.Snapshot(), first.Kind, "s").Beat)
+	require.Equal(t, uint64(3), tasks.Get(w.Store.Snapshot(), first.Kind, subject).Beat)
 	second, err := w.claim(commands.ImageCachingTask, "b")
 	require.NoError(t, err)
 	require.Equal(t, []any{structs.ServerID("b"), 2}, []any{second.ServerID, second.Attempt})

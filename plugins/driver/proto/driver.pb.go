@@ -2740,6 +2740,7 @@ type Volume struct {
 	Limits     *VolumeLimits          `protobuf:"bytes,11,opt,name=limits,proto3" json:"limits,omitempty"`
 	Encryption *VolumeEncryption      `protobuf:"bytes,12,opt,name=encryption,proto3" json:"encryption,omitempty"`
 	Cdrom      bool                   `protobuf:"varint,18,opt,name=cdrom,proto3" json:"cdrom,omitempty"`
+	SizeBytes  int64                  `protobuf:"varint,21,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*Volume_File
@@ -2859,6 +2860,13 @@ func (x *Volume) GetCdrom() bool {
 		return x.Cdrom
 	}
 	return false
+}
+
+func (x *Volume) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
 }
 
 func (x *Volume) GetKind() isVolume_Kind {
@@ -5957,6 +5965,325 @@ func (x *HostMaintenanceRequest) GetOn() bool {
 	return false
 }
 
+// OpenDisksStep is a message of the agent in OpenDisks. The first has the request, and the driver answers it with one
+// OpenedDisks. The agent then sends done if its work has succeeded, and in any case closes its side. The driver closes
+// the disks and ends the stream. Its status is OK if the exports were valid to the end, with or without done.
+type OpenDisksStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Request       *OpenDisksRequest      `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	Done          bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenDisksStep) Reset() {
+	*x = OpenDisksStep{}
+	mi := &file_proto_driver_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenDisksStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenDisksStep) ProtoMessage() {}
+
+func (x *OpenDisksStep) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenDisksStep.ProtoReflect.Descriptor instead.
+func (*OpenDisksStep) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *OpenDisksStep) GetRequest() *OpenDisksRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *OpenDisksStep) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+type OpenDisksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spec          *InstanceSpec          `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	Write         bool                   `protobuf:"varint,3,opt,name=write,proto3" json:"write,omitempty"`
+	Quiesce       bool                   `protobuf:"varint,4,opt,name=quiesce,proto3" json:"quiesce,omitempty"`
+	Firmware      *Firmware              `protobuf:"bytes,5,opt,name=firmware,proto3" json:"firmware,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenDisksRequest) Reset() {
+	*x = OpenDisksRequest{}
+	mi := &file_proto_driver_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenDisksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenDisksRequest) ProtoMessage() {}
+
+func (x *OpenDisksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenDisksRequest.ProtoReflect.Descriptor instead.
+func (*OpenDisksRequest) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *OpenDisksRequest) GetSpec() *InstanceSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *OpenDisksRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *OpenDisksRequest) GetWrite() bool {
+	if x != nil {
+		return x.Write
+	}
+	return false
+}
+
+func (x *OpenDisksRequest) GetQuiesce() bool {
+	if x != nil {
+		return x.Quiesce
+	}
+	return false
+}
+
+func (x *OpenDisksRequest) GetFirmware() *Firmware {
+	if x != nil {
+		return x.Firmware
+	}
+	return nil
+}
+
+type OpenedDisks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Disks         []*OpenedDisk          `protobuf:"bytes,1,rep,name=disks,proto3" json:"disks,omitempty"`
+	Running       bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	Frozen        bool                   `protobuf:"varint,3,opt,name=frozen,proto3" json:"frozen,omitempty"`
+	Firmware      *Firmware              `protobuf:"bytes,4,opt,name=firmware,proto3" json:"firmware,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenedDisks) Reset() {
+	*x = OpenedDisks{}
+	mi := &file_proto_driver_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenedDisks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenedDisks) ProtoMessage() {}
+
+func (x *OpenedDisks) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenedDisks.ProtoReflect.Descriptor instead.
+func (*OpenedDisks) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *OpenedDisks) GetDisks() []*OpenedDisk {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+func (x *OpenedDisks) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *OpenedDisks) GetFrozen() bool {
+	if x != nil {
+		return x.Frozen
+	}
+	return false
+}
+
+func (x *OpenedDisks) GetFirmware() *Firmware {
+	if x != nil {
+		return x.Firmware
+	}
+	return nil
+}
+
+type OpenedDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Socket        string                 `protobuf:"bytes,2,opt,name=socket,proto3" json:"socket,omitempty"`
+	Export        string                 `protobuf:"bytes,3,opt,name=export,proto3" json:"export,omitempty"`
+	Size          int64                  `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenedDisk) Reset() {
+	*x = OpenedDisk{}
+	mi := &file_proto_driver_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenedDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenedDisk) ProtoMessage() {}
+
+func (x *OpenedDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenedDisk.ProtoReflect.Descriptor instead.
+func (*OpenedDisk) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *OpenedDisk) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *OpenedDisk) GetSocket() string {
+	if x != nil {
+		return x.Socket
+	}
+	return ""
+}
+
+func (x *OpenedDisk) GetExport() string {
+	if x != nil {
+		return x.Export
+	}
+	return ""
+}
+
+func (x *OpenedDisk) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+type Firmware struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UefiVariables []byte                 `protobuf:"bytes,1,opt,name=uefi_variables,json=uefiVariables,proto3" json:"uefi_variables,omitempty"`
+	TpmState      []byte                 `protobuf:"bytes,2,opt,name=tpm_state,json=tpmState,proto3" json:"tpm_state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Firmware) Reset() {
+	*x = Firmware{}
+	mi := &file_proto_driver_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Firmware) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Firmware) ProtoMessage() {}
+
+func (x *Firmware) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Firmware.ProtoReflect.Descriptor instead.
+func (*Firmware) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *Firmware) GetUefiVariables() []byte {
+	if x != nil {
+		return x.UefiVariables
+	}
+	return nil
+}
+
+func (x *Firmware) GetTpmState() []byte {
+	if x != nil {
+		return x.TpmState
+	}
+	return nil
+}
+
 var File_proto_driver_proto protoreflect.FileDescriptor
 
 const file_proto_driver_proto_rawDesc = "" +
@@ -6225,7 +6552,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\n" +
 	"_icmp_typeB\f\n" +
 	"\n" +
-	"_icmp_code\"\xe2\x05\n" +
+	"_icmp_code\"\x81\x06\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06device\x18\x02 \x01(\tR\x06device\x12\x10\n" +
@@ -6241,7 +6568,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\n" +
 	"encryption\x18\f \x01(\v2$.kilonova.driver.v1.VolumeEncryptionR\n" +
 	"encryption\x12\x14\n" +
-	"\x05cdrom\x18\x12 \x01(\bR\x05cdrom\x124\n" +
+	"\x05cdrom\x18\x12 \x01(\bR\x05cdrom\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x15 \x01(\x03R\tsizeBytes\x124\n" +
 	"\x04file\x18\r \x01(\v2\x1e.kilonova.driver.v1.FileVolumeH\x00R\x04file\x127\n" +
 	"\x05block\x18\x0e \x01(\v2\x1f.kilonova.driver.v1.BlockVolumeH\x00R\x05block\x121\n" +
 	"\x03nbd\x18\x0f \x01(\v2\x1d.kilonova.driver.v1.NBDVolumeH\x00R\x03nbd\x121\n" +
@@ -6499,9 +6828,32 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x10HostPowerRequest\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\"(\n" +
 	"\x16HostMaintenanceRequest\x12\x0e\n" +
-	"\x02on\x18\x01 \x01(\bR\x02on2V\n" +
+	"\x02on\x18\x01 \x01(\bR\x02on\"c\n" +
+	"\rOpenDisksStep\x12>\n" +
+	"\arequest\x18\x01 \x01(\v2$.kilonova.driver.v1.OpenDisksRequestR\arequest\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\"\xc8\x01\n" +
+	"\x10OpenDisksRequest\x124\n" +
+	"\x04spec\x18\x01 \x01(\v2 .kilonova.driver.v1.InstanceSpecR\x04spec\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\x12\x14\n" +
+	"\x05write\x18\x03 \x01(\bR\x05write\x12\x18\n" +
+	"\aquiesce\x18\x04 \x01(\bR\aquiesce\x128\n" +
+	"\bfirmware\x18\x05 \x01(\v2\x1c.kilonova.driver.v1.FirmwareR\bfirmware\"\xaf\x01\n" +
+	"\vOpenedDisks\x124\n" +
+	"\x05disks\x18\x01 \x03(\v2\x1e.kilonova.driver.v1.OpenedDiskR\x05disks\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\bR\arunning\x12\x16\n" +
+	"\x06frozen\x18\x03 \x01(\bR\x06frozen\x128\n" +
+	"\bfirmware\x18\x04 \x01(\v2\x1c.kilonova.driver.v1.FirmwareR\bfirmware\"d\n" +
+	"\n" +
+	"OpenedDisk\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06socket\x18\x02 \x01(\tR\x06socket\x12\x16\n" +
+	"\x06export\x18\x03 \x01(\tR\x06export\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x03R\x04size\"N\n" +
+	"\bFirmware\x12%\n" +
+	"\x0euefi_variables\x18\x01 \x01(\fR\ruefiVariables\x12\x1b\n" +
+	"\ttpm_state\x18\x02 \x01(\fR\btpmState2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xa8&\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xfd&\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -6541,7 +6893,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x0fVolumeConnector\x12\x19.kilonova.driver.v1.Empty\x1a+.kilonova.driver.v1.VolumeConnectorResponse\x12I\n" +
 	"\n" +
 	"MountShare\x12 .kilonova.driver.v1.ShareRequest\x1a\x19.kilonova.driver.v1.Empty\x12K\n" +
-	"\fUnmountShare\x12 .kilonova.driver.v1.ShareRequest\x1a\x19.kilonova.driver.v1.Empty\x12[\n" +
+	"\fUnmountShare\x12 .kilonova.driver.v1.ShareRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
+	"\tOpenDisks\x12!.kilonova.driver.v1.OpenDisksStep\x1a\x1f.kilonova.driver.v1.OpenedDisks(\x010\x01\x12[\n" +
 	"\x0fAttachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\".kilonova.driver.v1.AttachedDevice\x12R\n" +
 	"\x0fDetachInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12R\n" +
 	"\x0fUpdateInterface\x12$.kilonova.driver.v1.InterfaceRequest\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
@@ -6580,7 +6933,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -6663,17 +7016,22 @@ var file_proto_driver_proto_goTypes = []any{
 	(*LeaseRequest)(nil),            // 78: kilonova.driver.v1.LeaseRequest
 	(*HostPowerRequest)(nil),        // 79: kilonova.driver.v1.HostPowerRequest
 	(*HostMaintenanceRequest)(nil),  // 80: kilonova.driver.v1.HostMaintenanceRequest
-	nil,                             // 81: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 82: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 83: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 84: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 85: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 86: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*OpenDisksStep)(nil),           // 81: kilonova.driver.v1.OpenDisksStep
+	(*OpenDisksRequest)(nil),        // 82: kilonova.driver.v1.OpenDisksRequest
+	(*OpenedDisks)(nil),             // 83: kilonova.driver.v1.OpenedDisks
+	(*OpenedDisk)(nil),              // 84: kilonova.driver.v1.OpenedDisk
+	(*Firmware)(nil),                // 85: kilonova.driver.v1.Firmware
+	nil,                             // 86: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 87: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 88: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 89: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 90: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 91: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	81,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	86,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -6684,20 +7042,20 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	82,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	87,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	26,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	83,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	88,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
 	27,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
 	35,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	25,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	84,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	89,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
 	26,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
 	26,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
 	24,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
 	22,  // 24: kilonova.driver.v1.InstanceSpec.labels:type_name -> kilonova.driver.v1.InstanceLabels
 	23,  // 25: kilonova.driver.v1.InstanceLabels.fixed_ips:type_name -> kilonova.driver.v1.FixedIP
-	85,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	90,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
 	28,  // 27: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
 	29,  // 28: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
 	30,  // 29: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
@@ -6729,7 +7087,7 @@ var file_proto_driver_proto_depIdxs = []int32{
 	19,  // 55: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 56: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 57: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	86,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	91,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 	19,  // 59: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 60: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	27,  // 61: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
@@ -6740,135 +7098,142 @@ var file_proto_driver_proto_depIdxs = []int32{
 	72,  // 66: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
 	73,  // 67: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
 	75,  // 68: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	0,   // 69: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 70: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 71: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 72: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 73: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	20,  // 74: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	49,  // 75: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 76: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	18,  // 77: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	20,  // 78: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 79: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 80: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 81: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 82: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
-	20,  // 83: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 84: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 85: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 86: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	50,  // 87: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	51,  // 88: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	19,  // 89: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 90: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 91: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 92: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 93: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	52,  // 94: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	19,  // 95: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 96: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	53,  // 97: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	53,  // 98: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	54,  // 99: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	55,  // 100: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	56,  // 101: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	57,  // 102: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	57,  // 103: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 104: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	59,  // 105: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	59,  // 106: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	60,  // 107: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	60,  // 108: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	60,  // 109: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	18,  // 110: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
-	18,  // 111: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
-	61,  // 112: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 113: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 114: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 115: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 116: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 117: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	61,  // 118: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 119: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 120: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 121: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	66,  // 122: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	68,  // 123: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 124: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 125: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 126: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 127: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	79,  // 128: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	80,  // 129: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	78,  // 130: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 131: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 132: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 133: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 134: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 135: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	47,  // 136: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 137: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	48,  // 138: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	47,  // 139: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	47,  // 140: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	47,  // 141: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 142: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 143: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 144: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 145: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 146: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 147: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 148: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 149: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 150: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 153: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 154: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	46,  // 159: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 160: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 163: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 165: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	58,  // 166: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 167: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 168: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	46,  // 169: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 170: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 171: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 172: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
-	21,  // 173: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
-	62,  // 174: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	62,  // 175: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 176: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	63,  // 177: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 178: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 179: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 180: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 181: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	65,  // 182: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 183: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	67,  // 184: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	69,  // 185: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	70,  // 186: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	74,  // 187: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	77,  // 188: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	76,  // 189: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 190: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 191: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 192: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	131, // [131:193] is the sub-list for method output_type
-	69,  // [69:131] is the sub-list for method input_type
-	69,  // [69:69] is the sub-list for extension type_name
-	69,  // [69:69] is the sub-list for extension extendee
-	0,   // [0:69] is the sub-list for field type_name
+	82,  // 69: kilonova.driver.v1.OpenDisksStep.request:type_name -> kilonova.driver.v1.OpenDisksRequest
+	20,  // 70: kilonova.driver.v1.OpenDisksRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	85,  // 71: kilonova.driver.v1.OpenDisksRequest.firmware:type_name -> kilonova.driver.v1.Firmware
+	84,  // 72: kilonova.driver.v1.OpenedDisks.disks:type_name -> kilonova.driver.v1.OpenedDisk
+	85,  // 73: kilonova.driver.v1.OpenedDisks.firmware:type_name -> kilonova.driver.v1.Firmware
+	0,   // 74: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 75: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 76: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 77: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 78: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	20,  // 79: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	49,  // 80: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 81: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	18,  // 82: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	20,  // 83: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 84: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 85: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 86: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 87: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	20,  // 88: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 89: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 90: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 91: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	50,  // 92: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	51,  // 93: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	19,  // 94: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 95: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 96: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 97: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 98: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	52,  // 99: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	19,  // 100: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 101: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	53,  // 102: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	53,  // 103: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	54,  // 104: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	55,  // 105: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	56,  // 106: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	57,  // 107: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	57,  // 108: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 109: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	59,  // 110: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	59,  // 111: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	81,  // 112: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
+	60,  // 113: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	60,  // 114: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	60,  // 115: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	18,  // 116: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
+	18,  // 117: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
+	61,  // 118: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 119: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 120: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 121: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 122: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 123: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	61,  // 124: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 125: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 126: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 127: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	66,  // 128: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	68,  // 129: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 130: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 131: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 132: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 133: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	79,  // 134: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	80,  // 135: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	78,  // 136: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 137: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 138: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 139: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 140: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 141: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	47,  // 142: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 143: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	48,  // 144: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	47,  // 145: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	47,  // 146: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	47,  // 147: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 148: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 149: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 150: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 151: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 152: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 153: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 154: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 155: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 156: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 163: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	46,  // 165: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 166: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 167: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 168: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 169: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 170: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 171: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	58,  // 172: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 173: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 174: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	83,  // 175: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
+	46,  // 176: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 177: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 178: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 179: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
+	21,  // 180: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
+	62,  // 181: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	62,  // 182: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 183: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	63,  // 184: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 185: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 186: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 187: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 188: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	65,  // 189: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 190: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	67,  // 191: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	69,  // 192: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	70,  // 193: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	74,  // 194: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	77,  // 195: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	76,  // 196: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 197: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 198: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 199: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	137, // [137:200] is the sub-list for method output_type
+	74,  // [74:137] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -6899,7 +7264,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   87,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

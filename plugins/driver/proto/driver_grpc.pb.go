@@ -169,6 +169,7 @@ const (
 	Driver_VolumeConnector_FullMethodName         = "/kilonova.driver.v1.Driver/VolumeConnector"
 	Driver_MountShare_FullMethodName              = "/kilonova.driver.v1.Driver/MountShare"
 	Driver_UnmountShare_FullMethodName            = "/kilonova.driver.v1.Driver/UnmountShare"
+	Driver_OpenDisks_FullMethodName               = "/kilonova.driver.v1.Driver/OpenDisks"
 	Driver_AttachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/AttachInterface"
 	Driver_DetachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/DetachInterface"
 	Driver_UpdateInterface_FullMethodName         = "/kilonova.driver.v1.Driver/UpdateInterface"
@@ -238,6 +239,7 @@ type DriverClient interface {
 	VolumeConnector(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*VolumeConnectorResponse, error)
 	MountShare(ctx context.Context, in *ShareRequest, opts ...grpc.CallOption) (*Empty, error)
 	UnmountShare(ctx context.Context, in *ShareRequest, opts ...grpc.CallOption) (*Empty, error)
+	OpenDisks(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[OpenDisksStep, OpenedDisks], error)
 	AttachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*AttachedDevice, error)
 	DetachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
 	UpdateInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -660,6 +662,19 @@ func (c *driverClient) UnmountShare(ctx context.Context, in *ShareRequest, opts 
 	return out, nil
 }
 
+func (c *driverClient) OpenDisks(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[OpenDisksStep, OpenedDisks], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Driver_ServiceDesc.Streams[2], Driver_OpenDisks_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[OpenDisksStep, OpenedDisks]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Driver_OpenDisksClient = grpc.BidiStreamingClient[OpenDisksStep, OpenedDisks]
+
 func (c *driverClient) AttachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*AttachedDevice, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AttachedDevice)
@@ -742,7 +757,7 @@ func (c *driverClient) PrepareMigration(ctx context.Context, in *MigrateRequest,
 
 func (c *driverClient) LiveMigrate(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MigrateProgress], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Driver_ServiceDesc.Streams[2], Driver_LiveMigrate_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Driver_ServiceDesc.Streams[3], Driver_LiveMigrate_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -952,6 +967,7 @@ type DriverServer interface {
 	VolumeConnector(context.Context, *Empty) (*VolumeConnectorResponse, error)
 	MountShare(context.Context, *ShareRequest) (*Empty, error)
 	UnmountShare(context.Context, *ShareRequest) (*Empty, error)
+	OpenDisks(grpc.BidiStreamingServer[OpenDisksStep, OpenedDisks]) error
 	AttachInterface(context.Context, *InterfaceRequest) (*AttachedDevice, error)
 	DetachInterface(context.Context, *InterfaceRequest) (*Empty, error)
 	UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error)
@@ -1096,6 +1112,9 @@ func (UnimplementedDriverServer) MountShare(context.Context, *ShareRequest) (*Em
 }
 func (UnimplementedDriverServer) UnmountShare(context.Context, *ShareRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnmountShare not implemented")
+}
+func (UnimplementedDriverServer) OpenDisks(grpc.BidiStreamingServer[OpenDisksStep, OpenedDisks]) error {
+	return status.Error(codes.Unimplemented, "method OpenDisks not implemented")
 }
 func (UnimplementedDriverServer) AttachInterface(context.Context, *InterfaceRequest) (*AttachedDevice, error) {
 	return nil, status.Error(codes.Unimplemented, "method AttachInterface not implemented")
@@ -1842,6 +1861,13 @@ func _Driver_UnmountShare_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Driver_OpenDisks_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(DriverServer).OpenDisks(&grpc.GenericServerStream[OpenDisksStep, OpenedDisks]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Driver_OpenDisksServer = grpc.BidiStreamingServer[OpenDisksStep, OpenedDisks]
+
 func _Driver_AttachInterface_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(InterfaceRequest)
 	if err := dec(in); err != nil {
@@ -2517,6 +2543,12 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Events",
 			Handler:       _Driver_Events_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "OpenDisks",
+			Handler:       _Driver_OpenDisks_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "LiveMigrate",

@@ -20,6 +20,9 @@ func TestActionsHaveNovasNames(t *testing.T) {
 		unlock createBackup createImage resetState attach_volume detach_volume extend_volume swap_volume`)
 	for _, kind := range append(operation.Kinds(), instances.OpLock, instances.OpUnlock, instances.OpResetState,
 		instances.OpLiveAbort, instances.OpLiveForce) {
+		if kind.OpensDisks() { // Nova has nothing like these
+			continue
+		}
 		require.Contains(t, names, actionName(kind), kind)
 	}
 }

@@ -170,7 +170,7 @@ func (j *job) open(ctx context.Context) (io.ReadCloser, int64, error) {
 	return r, size, markUnknown(err)
 }
 
-// check is inspect.Check. It first finds the format if the task leaves that open.
+// check is inspect.CheckUpload. It first finds the format if the task leaves that open.
 func (j *job) check(r io.ReaderAt, size int64, i *images.Image) (int64, error) {
 	if j.task.Object != nil && j.task.Object.Detect {
 		info, err := inspect.Inspect(r, size)
@@ -179,7 +179,10 @@ func (j *job) check(r io.ReaderAt, size int64, i *images.Image) (int64, error) {
 		}
 		j.format = info.Formats[0]
 	}
-	return inspect.Check(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
+	if j.task.Source != nil { // another region has accepted it already
+		return inspect.Check(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
+	}
+	return inspect.CheckUpload(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
 }
 
 // download stages the data from the task's URL and records its size and hashes in the image.

@@ -25,13 +25,19 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/backup"
+	"github.com/kilonova-cloud/kilonova/server/backup/target"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/identity"
@@ -64,6 +70,7 @@ type cloud struct {
 	t        *testing.T
 	core     *coretest.Core
 	services []*httpapi.Service
+	backups  *backup.Service
 	handler  http.Handler
 	setup    map[string][]line            // setup.tsv by section
 	vars     map[string]map[string]string // by side and name
@@ -83,9 +90,15 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		c.vars[shared][role+"_role"] = string(ids.Role(role))
 	}
 	c.addMachines()
+	c.core.Write(func(tx *state.Txn) {
+		s := *settings.GetClusterSettings(tx)
+		s.ClusterID = "cluster" // a target of backups names its writer
+		settings.PutClusterSettings(tx, &s)
+	})
 	auth := token.NewAuthenticator(c.core, nil)
 	images, nets := image.New(c.core, image.Options{}), network.New(c.core, network.Options{})
-	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images)})
+	storage := volume.New(c.core, volume.Options{Images: compute.ClusterImages(images),
+		RootKey: sync.OnceValue(rootkey.Key{}.Next)})
 	regions := federation.New(federation.Config{Region: "RegionOne", RPCAddr: "127.0.0.1:1",
 		Logger: hclog.NewNullLogger()}, c.core)
 	t.Cleanup(regions.Close)
@@ -94,12 +107,16 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
+	store, err := target.New(target.Options{Name: "store", Dir: t.TempDir(), Passphrase: []byte("passphrase")})
+	require.NoError(t, err)
+	c.backups = backup.New(c.core, backup.Options{Targets: &backup.Targets{Own: []*target.Target{store},
+		Default: store.Name()}, Hosts: closedDisks{}})
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
 		Volume:  storage,
 		Regions: regions, BootstrapSecret: "bootstrap",
 		Identity: &apis.Identity{Tokens: auth, Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
-		Native: native.Options{Auth: auth, Compute: computing, ReadJob: jobfile.ReadPlain,
+		Native: native.Options{Auth: auth, Compute: computing, ReadJob: jobfile.ReadPlain, Backups: c.backups,
 			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
 			Maintenance: maintenance.New(c.core, computing, maintenance.Settings{}),
 			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -190,6 +207,10 @@ func (c *cloud) run(section, side string) {
 		switch l.fields[0] {
 		case "hold":
 			c.core.Hold = func(*instances.Operation) bool { return true }
+		case "hold-disks":
+			c.core.Hold = func(op *instances.Operation) bool { return op.Kind.OpensDisks() }
+		case "commit":
+			c.commitBackups()
 		case "fence":
 			for h := range instances.Hosts(c.core.Stale()) {
 				require.NoError(c.t, c.core.FenceHost(c.t.Context(), h, structs.TimeOf(time.Now())))
@@ -208,6 +229,25 @@ func (c *cloud) run(section, side string) {
 			}
 		}
 	}
+}
+
+// closedDisks plays hosts that accept every request of an import or export, and have no data.
+type closedDisks struct{}
+
+func (closedDisks) DiskSession(context.Context, *backups.SessionRequest) (*backups.SessionReply, error) {
+	return &backups.SessionReply{}, nil
+}
+
+// commitBackups plays the hosts of the backups that are held.
+func (c *cloud) commitBackups() {
+	for op := range instances.ActiveOperations(c.core.Stale()) {
+		req := &backups.Request{HostID: op.HostID, Work: backups.Work{OperationID: op.ID}}
+		plan, err := c.backups.Plan(c.t.Context(), req)
+		require.NoError(c.t, err)
+		require.NoError(c.t, c.backups.Commit(c.t.Context(), req, &backups.Result{Machine: plan.Machine}))
+	}
+	c.core.Hold = nil
+	c.core.Drive(nil)
 }
 
 // extract returns a header of a response, or the value at a path such as "ports.0.id" in its body.

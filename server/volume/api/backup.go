@@ -36,6 +36,11 @@ func (s service) backupRoutes() []httpapi.Route {
 			Handler: byID(s.DeleteBackup)},
 		{Method: http.MethodPost, Path: "/backups/{id}/restore", Rule: volume.RuleRestoreBackup,
 			Status: http.StatusAccepted, Body: wrapped("restore", restore), Handler: withBody("restore", s.restore)},
+		{Method: http.MethodGet, Path: "/backups/{id}/export_record", Rule: volume.RuleExportBackup,
+			Handler: s.exportBackup},
+		{Method: http.MethodPost, Path: "/backups/import_record", Rule: volume.RuleImportBackup,
+			Body:   fields{"backup_service!": aText, "backup_url!": `{"type": "string"}`}.in("backup-record"),
+			Status: http.StatusCreated, Handler: withBody("backup-record", s.importBackup)},
 	}, actions("/backups",
 		action{name: "os-force_delete", rule: volume.RuleForceDeleteBackup, handle: byID(s.ForceDeleteBackup)},
 		action{name: "os-reset_status", rule: volume.RuleResetBackup,
@@ -126,4 +131,22 @@ func (s service) restore(r *httpapi.Request, b restoreBody) (any, error) {
 		return nil, err
 	}
 	return object{"restore": object{"backup_id": id, "volume_id": v.ID, "volume_name": v.Name}}, nil
+}
+
+type backupRecord struct {
+	Service string `json:"backup_service"`
+	Text    string `json:"backup_url"`
+}
+
+func (s service) exportBackup(r *httpapi.Request) (any, error) {
+	text, err := s.ExportBackup(r.Context(), r.Caller, pathID[structs.BackupID](r))
+	return object{"backup-record": backupRecord{Service: volume.BackupService, Text: text}}, err
+}
+
+func (s service) importBackup(r *httpapi.Request, record backupRecord) (any, error) {
+	b, err := s.ImportBackup(r.Context(), r.Caller, record.Service, record.Text)
+	if err != nil {
+		return nil, err
+	}
+	return object{"backup": viewBackupName(r, nil, b)}, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
@@ -62,6 +63,7 @@ type cloud struct {
 	hosts   volumestest.Hosts
 	handler http.Handler
 	rules   *policy.Live
+	key     rootkey.Key
 	vars    map[string]string // of scripts
 }
 
@@ -81,7 +83,9 @@ func newCloud(t testing.TB) *cloud {
 		identities.PutProject(tx, &identities.Project{ID: project, Name: "own"})
 		instances.PutInstance(tx, &instances.Instance{ID: instanceID, ProjectID: project, HostID: "host-a"})
 	})
-	service := volume.New(c.core, volume.Options{Images: compute.ClusterImages(image.New(c.core, image.Options{}))})
+	c.key = c.key.Next()
+	service := volume.New(c.core, volume.Options{Images: compute.ClusterImages(image.New(c.core, image.Options{})),
+		RootKey: func() rootkey.Key { return c.key }})
 	var err error
 	c.handler, err = httpapi.NewHandler(c.core, Services(service), httpapi.Options{Auth: tokens{}, Policy: c.rules})
 	require.NoError(t, err)

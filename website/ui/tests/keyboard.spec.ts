@@ -6,6 +6,7 @@ const pages = {
   m: "Images",
   n: "Networks",
   d: "Volumes",
+  b: "Backups",
   j: "Jobs",
   k: "Keys",
   p: "Project",

@@ -294,6 +294,35 @@ server {
     }
   }
 
+  backup {
+    bandwidth_mib  = 200
+    quota_gib      = 500
+    default_target = "filer"
+    local          = true
+    target "filer" {
+      dir             = "DIR/backups"
+      passphrase_file = "DIR/s3.secret"
+    }
+    target "offsite" {
+      endpoint        = "https://s3.example.org"
+      bucket          = "backups"
+      region          = "eu-1"
+      access_key      = "kilonova"
+      secret_key_file = "DIR/s3.secret"
+      path_style      = false
+      prefix          = "north/"
+      passphrase_file = "DIR/s3.secret"
+    }
+    target "south" {
+      endpoint        = "http://10.0.0.9:7070"
+      bucket          = "backups"
+      access_key      = "kilonova"
+      secret_key      = "hunter2"
+      passphrase_file = "DIR/s3.secret"
+      read_only       = true
+    }
+  }
+
   identity {
     mode           = "keystone"
     auth_url       = "https://proxy:hunter2@keystone.example.org/v3"

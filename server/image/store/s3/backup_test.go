@@ -91,3 +91,27 @@ func testBackupsGoToTheDefaultStore(t *testing.T, s *server) {
 	require.NoError(t, err)
 	require.False(t, s.has(sha))
 }
+
+func testSweepAfterARestore(t *testing.T, s *server) {
+	core, ctx := newCore(t), t.Context()
+	var saved bytes.Buffer
+	require.NoError(t, core.Stale().Persist(&saved))
+	st, later := s.store(nil), put(t, core, []byte("later"))
+	_, err := st.Put(ctx, core, later)
+	require.NoError(t, err)
+	_, err = core.Restore(ctx, saved.Bytes())
+	require.NoError(t, err)
+	sweep := func() int {
+		n, err := st.Sweep(ctx, core, -time.Hour)
+		require.NoError(t, err)
+		return n
+	}
+	require.Zero(t, sweep())
+	st = s.store(nil)
+	require.Zero(t, sweep(), "the next leader")
+
+	note, err := st.readEra(ctx)
+	require.NoError(t, err)
+	s.write(blob.EraFile, bytes.Replace(note, []byte(`"keep_until":"2`), []byte(`"keep_until":"1`), 1))
+	require.Equal(t, 1, sweep())
+}

@@ -17,6 +17,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -44,8 +46,9 @@ type Options struct {
 
 // Store is a bucket. It is safe for concurrent use.
 type Store struct {
-	opts   Options
-	client *minio.Client
+	opts    Options
+	client  *minio.Client
+	unknown blob.Unknown
 }
 
 // CheckEndpoint returns an error unless text is the URL of an S3 server, without user, path or
@@ -82,7 +85,7 @@ func New(o Options) (*Store, error) {
 	if err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "S3 store %q: %w", o.ID, err)
 	}
-	return &Store{o, c}, nil
+	return &Store{opts: o, client: c}, nil
 }
 
 var (
@@ -170,10 +173,12 @@ const sweepAge = time.Hour
 
 // Sweep deletes objects that are older than age and not used by any image, and aborts unfinished
 // uploads of the same age. It stops while any image is being uploaded or imported, because the new
-// image may have the same data.
+// image may have the same data. After a restore it spares the objects that blob.Unknown keeps.
 func (s *Store) Sweep(ctx context.Context, core nomadlike.Core, age time.Duration) (removed int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	unnoted := s.observe(ctx, core) // a full bucket needs the sweep all the more
+	defer func() { err = cmp.Or(err, unnoted) }()
 	age = cmp.Or(age, sweepAge)
 	old := time.Now().Add(-age)
 	for o := range s.client.ListObjectsIter(ctx, s.opts.Bucket, minio.ListObjectsOptions{
@@ -189,7 +194,7 @@ func (s *Store) Sweep(ctx context.Context, core nomadlike.Core, age time.Duratio
 		if err != nil || busy(rd) {
 			return removed, err
 		}
-		if s.isUsed(rd, sha) {
+		if s.isUsed(rd, sha) || s.unknown.Keeps(rd, sha) {
 			continue
 		}
 		if err := s.client.RemoveObject(ctx, s.opts.Bucket, o.Key, minio.RemoveObjectOptions{}); err != nil {
@@ -229,7 +234,7 @@ func busy(rd state.Reader) bool {
 			return true
 		}
 	}
-	return false
+	return backups.HoldsData(rd)
 }
 
 // isUsed reports whether an image in this store has the given SHA-512.

@@ -36,7 +36,8 @@ func TestWithRadosGW(t *testing.T) {
 	gateway := cephtest.Start(t).StartS3(t)
 	t.Run("memory", func(t *testing.T) { testMemory(t, newServer(t, gateway, "memory")) }) // alone
 	for name, test := range map[string]func(*testing.T, *server){"put": testPutAndOpen, "damage": testDamagedObjects,
-		"unavailable": testUnavailableServer, "sweep": testSweep, "backups": testBackupsGoToTheDefaultStore} {
+		"unavailable": testUnavailableServer, "sweep": testSweep, "backups": testBackupsGoToTheDefaultStore,
+		"restore": testSweepAfterARestore} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, newServer(t, gateway, name))

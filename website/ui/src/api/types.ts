@@ -82,6 +82,179 @@ export interface BundleCertificate {
   pem: string;
 }
 
+/** Backup is a backup of an instance with all its disks, of a volume that no guest used, or of the cloud. */
+export interface Backup {
+  id: string;
+  /** instance, volume or cloud */
+  kind: string;
+  /** SourceID and SourceName are those of the instance or volume, or the cluster's id and region. */
+  source_id: string;
+  source_name: string;
+  /** InstanceID and InstanceName repeat them for an instance. */
+  instance_id: string;
+  instance_name: string;
+  project_id: string;
+  target: string;
+  /** its name; "" for a backup that a user has asked for */
+  policy: string;
+  /** Status is creating, available, failed, cancelled, damaged, missing or deleting. */
+  status: string;
+  error: string;
+  /** Consistency is that of the file systems: stopped, frozen, or crash as after a power cut. */
+  consistency: string;
+  disks: number;
+  /** of the disks */
+  size_bytes: number;
+  /** of their parts that are not zero */
+  data_bytes: number;
+  /** LostFiles counts the images and objects that a backup of the cloud lacks, because no server had their data. */
+  lost_files: number;
+  created_at: Time;
+  verifying: boolean;
+  verified_at: Time;
+  /** UpkeepError says why the last verification or deletion among the source's backups has failed. */
+  upkeep_error: string;
+}
+
+/** BackupRequest asks for a backup. */
+export interface BackupRequest {
+  instance_id: string;
+  /** "" is the default */
+  target?: string;
+}
+
+/** BackupRestoreRequest restores a backup to a new instance with a name, in place, or to a new volume. */
+export interface BackupRestoreRequest {
+  name?: string;
+  /** "" is the old flavor */
+  flavor_id?: string;
+  /** Networks has the id of the new network by the id or name of an old one; "" leaves its interfaces out. */
+  networks?: Record<string, string>;
+  /** of all disks; "" keeps the old types */
+  volume_type?: string;
+  zone?: string;
+  /** for administrators; "" is the token's */
+  project_id?: string;
+  /** leaves the new instance off */
+  stopped?: boolean;
+  /** InPlace overwrites the disks of the stopped instance of which the backup was made. */
+  in_place?: boolean;
+  /** InstanceID names another instance for InPlace, whose restore from this backup has broken off. */
+  instance_id?: string;
+  /** Volume is the name of a new volume that gets one disk. It takes VolumeType, Zone and ProjectID. */
+  volume?: string;
+  /** Disk counts from 0, which is the root disk. It may be nil if the backup has only one. */
+  disk?: number;
+}
+
+/** BackupRestore is a restore that has begun. The instance's operations show its progress, or the volume's status. */
+export interface BackupRestore {
+  instance_id: string;
+  volume_id?: string;
+  /** of those operations */
+  request_id: string;
+  /** how a new instance or volume differs from the old one */
+  notes: string[];
+}
+
+/** BackupKeep counts the backups of an instance that stay: the last ones, and the newest one in each of so many
+ * hours, days, weeks, months and years that have one. */
+export interface BackupKeep {
+  last?: number;
+  hourly?: number;
+  daily?: number;
+  weekly?: number;
+  monthly?: number;
+  yearly?: number;
+}
+
+/** BackupPolicySpec says when instances are backed up, and which of those backups stay. */
+export interface BackupPolicySpec {
+  cron: string;
+  /** "" is UTC */
+  time_zone?: string;
+  keep: BackupKeep;
+  /** "" is the default */
+  target?: string;
+  /** selects instances; "" selects all */
+  tag?: string;
+  /** also the cloud and detached volumes; for administrators */
+  all_projects?: boolean;
+}
+
+/** BackupPolicy is a policy with the state of its instances. */
+export interface BackupPolicy extends BackupPolicySpec {
+  id: string;
+  name: string;
+  project_id: string;
+  next_run: Time;
+  /** that it selects */
+  instances: number;
+  /** that it selects by themselves */
+  volumes: number;
+  /** Pending counts the backups that are due, and have not failed since they became so. */
+  pending: number;
+  /** instances, volumes, and the cloud */
+  overdue: number;
+  /** OverdueInstances has up to 100 of them. Only administrators see those of other projects. */
+  overdue_instances: OverdueInstance[];
+}
+
+/** OverdueInstance is an instance, or another source, whose backup has failed or is late. */
+export interface OverdueInstance {
+  /** as in Backup */
+  kind: string;
+  id: string;
+  name: string;
+  last_backup: Time;
+  reason: string;
+}
+
+/** CloudRestoreRequest chooses a backup of the cloud. */
+export interface CloudRestoreRequest {
+  /** the newest backup up to this time; zero is the newest one */
+  at?: Time;
+  /** "" is any that the server has */
+  target?: string;
+  /** AllowDamaged accepts a backup in which the data of images or objects is damaged. */
+  allow_damaged?: boolean;
+}
+
+/** CloudRestore is the result of a restore of the cloud. */
+export interface CloudRestore {
+  backup_id: string;
+  created_at: Time;
+  /** of the restored state */
+  index: number;
+  instances: number;
+  /** of images and objects, which the servers lacked */
+  files: number;
+  /** such files that the backup lacks, or has with damage */
+  missing: number;
+}
+
+/** LostRestoreRequest asks for the next step in the restore of all that was on fenced hosts. */
+export interface LostRestoreRequest {
+  dry_run?: boolean;
+  /** Begun has the ids that earlier answers had as LostRestoring. Their restores are not begun again. */
+  begun?: string[];
+}
+
+/** LostRestore is a lost instance or volume. */
+export interface LostRestore {
+  /** instance or volume */
+  kind: string;
+  id: string;
+  name: string;
+  project_id: string;
+  status: string;
+  note: string;
+  backup_id: string;
+  backup_at: Time;
+  /** of the operations that restore an instance */
+  request_id: string;
+}
+
 /** Capacity says how many more instances fit. The numbers are alternatives: they do not add up. */
 export interface Capacity {
   /** of the state that was counted */
@@ -167,6 +340,19 @@ export interface CertificateRequest {
   /** "" is the common name of its subject */
   name?: string;
   pem: string;
+}
+
+/** Chunk is the part of a disk that begins at the byte Index * ChunkSize. */
+export interface Chunk {
+  index: number;
+  sha256: string;
+}
+
+/** ChunkPage lists chunks by rising index. It leaves out those that have only zeros, so it may be empty. */
+export interface ChunkPage {
+  chunks: Chunk[];
+  /** the index from which to ask again; 0 after the last page */
+  next: number;
 }
 
 /** Error is an error response of the agent. */
@@ -303,6 +489,30 @@ export interface Event {
   deleted: boolean;
   /** an Instance, Operation, Host, ... */
   entity: unknown;
+}
+
+/** ExportRequest asks for the disks of an instance. */
+export interface ExportRequest {
+  instance_id: string;
+}
+
+/** Export is an opening of an instance's disks, as of one moment. */
+export interface Export {
+  /** also that of its operation */
+  id: string;
+  instance_id: string;
+  /** Status is opening, open, finished or failed. */
+  status: string;
+  error: string;
+  /** Session is set while the export is open. Another value means that the disks are of another moment. */
+  session: string;
+  /** Manifest comes with Session. It is in the format of backups, without chunks, user data and TPM state. */
+  manifest?: unknown;
+}
+
+/** ExportEnd ends an export. */
+export interface ExportEnd {
+  session: string;
 }
 
 /** GuestAgent is the state of the agent in an instance's guest. */
@@ -538,6 +748,87 @@ export interface ImageCopy {
 /** ImageCopyRequest names the region that has an image. */
 export interface ImageCopyRequest {
   from: string;
+}
+
+/** ImportRequest describes a machine whose disks the caller will send. A repeated request continues its import. */
+export interface ImportRequest {
+  /** Manifest is in the format of backups, without chunks and firmware state. */
+  manifest: unknown;
+  /** "" is the manifest's */
+  name?: string;
+  /** "" is the smallest that fits */
+  flavor_id?: string;
+  /** Networks has the id of a network by the network_name of ports in the manifest; "" leaves them out. */
+  networks?: Record<string, string>;
+  volume_type?: string;
+  zone?: string;
+  /** checks the request, and creates nothing */
+  dry_run?: boolean;
+  /** Origin is any text that stands for the source. An unfinished import continues only with the same one. */
+  origin?: string;
+}
+
+/** Import is an instance that cannot start before its disks have been sent. */
+export interface Import {
+  /** also that of the instance; "" after a dry run */
+  id: string;
+  name: string;
+  /** Status is planned (after a dry run), building, opening, open, paused, finished or failed. */
+  status: string;
+  /** why it has failed or paused */
+  error: string;
+  /** Session is set while the import is open. Another value means that chunks may have been lost. */
+  session: string;
+  /** Busy, in the answer to an ImportRequest, says that an earlier request is still at work. Two senders would mix
+   * their chunks, so wait until the import has paused. */
+  busy?: boolean;
+  /** TakesUEFIVariables is false without UEFI, and if the flavor requires secure boot. */
+  takes_uefi_variables: boolean;
+  /** ExpiresAt is the time at which a paused or failed import is deleted with its volumes. */
+  expires_at: Time;
+  /** Plan is only in the answer to a request that creates the instance, or would. */
+  plan?: ImportPlan;
+}
+
+/** ImportPlan is what an import makes of a manifest. */
+export interface ImportPlan {
+  /** its name */
+  flavor: string;
+  vcpus: number;
+  memory_mib: number;
+  properties: Record<string, string>;
+  /** in the order of the manifest's disks */
+  volumes: ImportVolume[];
+  ports: ImportPort[];
+  /** how the instance differs from the machine */
+  notes: string[];
+}
+
+/** ImportVolume is the volume for a disk. */
+export interface ImportVolume {
+  name: string;
+  size_gib: number;
+  /** "" is the default */
+  type: string;
+  bus: string;
+}
+
+/** ImportPort is the port for an interface. */
+export interface ImportPort {
+  network_id: string;
+  /** its name */
+  network: string;
+  /** "" is a new one */
+  mac: string;
+  /** those that are kept */
+  addresses: string[];
+}
+
+/** ImportEnd ends a session of an import. */
+export interface ImportEnd {
+  session: string;
+  /** UEFIVariables, for the finish, is OVMF's file of 528 KiB, compressed with gzip. */
+  uefi_variables?: string;
 }
 
 /** Index is the answer to GET /, which needs no token. */
@@ -1012,6 +1303,8 @@ export interface GroupSpec {
   config_drive?: boolean;
   /** in GiB */
   root_volume?: number;
+  /** name of a backup policy */
+  backup?: string;
   after?: string[];
   networks?: NetworkSpec[];
   volumes?: VolumeSpec[];
@@ -1303,7 +1596,7 @@ export interface PlanVolume {
   volume_id?: string;
   size_gib?: number;
   type?: string;
-  /** the root disk; a new one gets the image */
+  /** the root disk; a new one gets the image, if any */
   boot?: boolean;
 }
 

@@ -19,12 +19,14 @@ const pause = 400;
  * Calls read, and again when an event, a change by this tab or a gap in the stream may have outdated its result.
  * Other keys are another question: they drop the old answer, and abort the signal.
  * A costly read has a pace: events then cause at most one read in that many milliseconds.
+ * For what changes without events, expiry returns the milliseconds after which to read again, or 0.
  */
 export function useLoad<T>(
   read: (signal: AbortSignal) => Promise<T>,
   watch: Watch = [],
   keys: unknown[] = [],
   pace = 0,
+  expiry?: (data: T) => number,
 ): Loaded<T> {
   const key = JSON.stringify(keys);
   const [loaded, setLoaded] = useState<Loaded<T> & { key?: string }>({});
@@ -32,6 +34,8 @@ export function useLoad<T>(
     const stop = new AbortController();
     let running = false;
     let outdated = false;
+    let expiring = 0;
+    let lifetime = 0;
     const load = async () => {
       outdated = true;
       if (running) return;
@@ -42,9 +46,12 @@ export function useLoad<T>(
           (error: unknown) => ({ error }),
         );
         if (!stop.signal.aborted) setLoaded((old) => ({ ...(old.key === key ? old : {}), ...result, key }));
+        if ("data" in result) lifetime = expiry?.(result.data) ?? 0; // after an error the last one applies
         if (outdated) await new Promise((resolve) => setTimeout(resolve, pause));
       }
       running = false;
+      clearTimeout(expiring);
+      if (lifetime > 0 && !stop.signal.aborted) expiring = setTimeout(load, lifetime);
     };
     let timer = 0;
     let due = 0;
@@ -67,6 +74,7 @@ export function useLoad<T>(
     return () => {
       stop.abort();
       clearTimeout(timer);
+      clearTimeout(expiring);
       for (const end of ends) end();
     };
   }, [key]);

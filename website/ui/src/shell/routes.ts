@@ -26,6 +26,7 @@ const all: Route[] = [
   { name: "images", title: "Images", key: "m", service: "image", load: () => import("../pages/images") },
   { name: "networks", title: "Networks", key: "n", service: "network", load: () => import("../pages/networks") },
   { name: "volumes", title: "Volumes", key: "d", service: "volume", load: () => import("../pages/volumes") },
+  { name: "backups", title: "Backups", key: "b", load: () => import("../pages/backups") },
   { name: "jobs", title: "Jobs", key: "j", load: () => import("../pages/jobs") },
   { name: "keys", title: "Keys", key: "k", load: () => import("../pages/keys") },
   { name: "project", title: "Project", key: "p", load: () => import("../pages/project") },

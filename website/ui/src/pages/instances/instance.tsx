@@ -9,6 +9,7 @@ import type { Event } from "../../live/stream";
 import { go, href } from "../../router";
 import { Menu } from "../../widgets/button";
 import { Await, Card, Empty, Facts, Failure, Page, Tabs } from "../../widgets/page";
+import { InstanceBackups } from "../backups/list";
 import { inProject } from "../operations/recent";
 import { ActionButtons, CopyActions, common, others, remove } from "./actions";
 import { Console, Log } from "./console";
@@ -108,6 +109,7 @@ const tabs = {
   Log,
   Networks: Interfaces,
   Disks,
+  Backups: InstanceBackups,
   History: ({ instance }: Props) => <Operations instance={instance} limit={100} />,
 };
 
@@ -118,6 +120,7 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
       <Page title={instance?.name ?? "Instance"}>
         <Empty text={instance ? "This instance was deleted." : "This project has no such instance."}>
           <a href={href("instances")}>All instances</a>
+          <a href={href("backups") + query({ q: id, projects: me().admin && "all" })}>Its backups</a>
         </Empty>
       </Page>
     );

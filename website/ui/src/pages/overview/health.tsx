@@ -2,14 +2,15 @@
 import type { ComponentChildren } from "preact";
 import { get, query } from "../../api/http";
 import { me } from "../../api/session";
-import type { HostRow, InstanceRow, Peer, Volume } from "../../api/types";
-import { count, counted } from "../../format";
+import type { BackupPolicy, HostRow, InstanceRow, Peer, Volume } from "../../api/types";
+import { count, counted, date } from "../../format";
 import { useLoad } from "../../live/load";
 import { usePeers } from "../../live/peers";
 import { hosts, instances } from "../../live/rows";
 import { href } from "../../router";
 import { messageOf } from "../../widgets/page";
 import { State } from "../../widgets/state";
+import { useOverdue } from "../backups/overdue";
 import { stateOf } from "../capacity/claims";
 import { Age } from "../operations/recent";
 
@@ -38,10 +39,10 @@ export const Problems = ({ of }: { of: Problem[] }) =>
     </ul>
   ) : null;
 
-/** The first lines, and one for the rest. */
-export function some(problems: Problem[], rest: string, to: string): Problem[] {
-  if (problems.length <= maxLines + 1) return problems;
-  const text = `${count(problems.length - maxLines)} more ${rest}`;
+/** The first lines, and one for the rest. total also counts problems that the list lacks. */
+export function some(problems: Problem[], rest: string, to: string, total = problems.length): Problem[] {
+  if (total <= maxLines + 1) return problems;
+  const text = `${count(total - maxLines)} more ${rest}`;
   return [...problems.slice(0, maxLines), { id: rest, tone: "warn", text, link: ["Show all", to] }];
 }
 
@@ -108,6 +109,25 @@ function ofVolumes(all: Volume[]): Problem[] {
   return [{ id: "volumes", tone, text, link: ["Volume stores", href("cluster")] }];
 }
 
+/** The instances that lack a current backup, once for each of their policies. */
+export function ofPolicies(all: BackupPolicy[]): Problem[] {
+  const to = href("backups", "policies") + query({ projects: me().admin && "all" });
+  const total = all.reduce((sum, { overdue }) => sum + overdue, 0);
+  const listed = all.flatMap((policy) =>
+    policy.overdue_instances.map(({ kind, id, name, last_backup }): Problem => {
+      const text = (
+        <>
+          {kind !== "instance" && `The ${kind} `}
+          <strong>{name || id}</strong> is overdue for the backup policy {policy.name}. Last backup:{" "}
+          {date(last_backup) || "never"}
+        </>
+      );
+      return { id: `${policy.id}/${id}`, tone: "warn", text, link: ["Why", to] };
+    }),
+  );
+  return some(listed, "are overdue for a backup", to, total);
+}
+
 async function volumesAtRisk(): Promise<Volume[]> {
   const path = `/v1/volumes${query({ all_projects: true, degraded: true, limit: maxVolumes })}`;
   return me().services.volume ? (await get<{ volumes: Volume[] }>(path)).volumes : [];
@@ -116,9 +136,10 @@ async function volumesAtRisk(): Promise<Volume[]> {
 export function Health() {
   const { data: peers = [], error } = usePeers();
   const volumes = useLoad(volumesAtRisk, ["volumes", "hosts"], [], 5000);
+  const policies = useOverdue(true);
   const all = hosts.all;
-  const unread = hosts.error.value ?? instances.error.value ?? volumes.error;
-  if (!unread && (!all || !instances.all || !volumes.data || (peers.length === 0 && !error))) {
+  const unread = hosts.error.value ?? instances.error.value ?? volumes.error ?? policies.error;
+  if (!unread && (!all || !instances.all || !volumes.data || !policies.data || (peers.length === 0 && !error))) {
     return <p class="card health loading">Loading…</p>;
   }
   const problems = [
@@ -126,6 +147,7 @@ export function Health() {
     ...(all ? ofHosts(all) : []),
     ...ofVolumes(volumes.data ?? []),
     ...ofInstances(instances.all ?? []),
+    ...ofPolicies(policies.data ?? []),
   ];
   if (unread) {
     const text = `Not everything could be checked: ${messageOf(unread)}`;

@@ -8,11 +8,12 @@ import { useLoad } from "../../live/load";
 import { instances } from "../../live/rows";
 import { go, href } from "../../router";
 import { Button } from "../../widgets/button";
-import { Await, Card, Empty } from "../../widgets/page";
+import { Await, Card, Empty, Failure } from "../../widgets/page";
 import { Meter, State } from "../../widgets/state";
+import { useOverdue } from "../backups/overdue";
 import { ruleOf } from "../instances/actions";
 import { Activity, useRunning } from "./activity";
-import { type Problem, Problems, some } from "./health";
+import { ofPolicies, type Problem, Problems, some } from "./health";
 
 const inState = (state: string) => href("instances") + query({ q: `state:${state}` });
 
@@ -70,11 +71,24 @@ const Instances = () => (
   </Await>
 );
 
+function OverdueBackups() {
+  const { data = [], error } = useOverdue(false);
+  const problems = ofPolicies(data);
+  if (problems.length === 0 && !error) return null;
+  return (
+    <Card title="Overdue backups">
+      <Failure error={error} />
+      <Problems of={problems} />
+    </Card>
+  );
+}
+
 export function ProjectOverview() {
   const quota = useLoad(limits, ["instances"], [], 2000);
   return (
     <>
       <Instances />
+      <OverdueBackups />
       <Card title="Quota" tools={<a href={href("project")}>All quotas</a>}>
         <Await {...quota}>
           {(q) => (

@@ -1,0 +1,102 @@
+package libvirt
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/qmp"
+	"github.com/kilonova-cloud/kilonova/internal/nbd"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
+)
+
+// In libvirt's pull mode, a running guest's QEMU exports its disks as of one moment. That needs no copy of them.
+
+const (
+	// firstPullingQEMU is the first major version that is known to survive a reader that disconnects. QEMU 7.2
+	// aborts, and the guest with it.
+	firstPullingQEMU = 10
+	// pullSocket is the socket that QEMU makes in the instance's folder. packaging/apparmor/kilonova names it.
+	pullSocket = "backup.sock"
+)
+
+// survivesReaders asks the guest's own QEMU for its version, which may be older than the installed one.
+func (h *host) survivesReaders(ctx context.Context, g *guest) bool {
+	known := h.lastFacts()
+	if known != nil && known.qemuVersion/1e6 < firstPullingQEMU { // libvirt marks a guest whose monitor was used
+		return false
+	}
+	var version struct{ QEMU struct{ Major int } }
+	err := h.monitor(ctx, g).Execute("query-version", qmp.Object{}, &version)
+	return err == nil && version.QEMU.Major >= firstPullingQEMU
+}
+
+// privateSocket returns a second name of pullSocket, outside of the folder that QEMU can write.
+func (f folder) privateSocket() string {
+	return filepath.Join(filepath.Dir(f.sockets()), ".backup-"+filepath.Base(f.path()))
+}
+
+// beginPull makes QEMU export the disks, and calls begun right after their moment.
+func (o *opening) beginPull(ctx context.Context, p power, sources []disktool.Source,
+	begun func() error) (disks []driver.OpenedDisk, _ error) {
+	f := o.guest.folder
+	job := &backupJob{socket: filepath.Join(f.sockets(), pullSocket)}
+	files, err := o.beginJob(ctx, p, job, sources)
+	if err != nil {
+		return nil, err
+	}
+	if err := begun(); err != nil {
+		return nil, err
+	}
+	if err := takeSocket(job.socket, f.privateSocket()); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, confine.HeaderTimeout)
+	defer cancel()
+	for i, s := range files {
+		size, err := nbd.Size(ctx, "unix", f.privateSocket(), s.target)
+		if err != nil {
+			return nil, err
+		}
+		disks = append(disks, driver.OpenedDisk{Name: sources[i].Name, Socket: f.privateSocket(), Export: s.target,
+			Size: size})
+	}
+	return disks, nil
+}
+
+// takeSocket gives QEMU's socket a name that QEMU cannot point elsewhere, and closes it to other users.
+func takeSocket(path, private string) error {
+	if err := os.Link(path, private); err != nil { // it follows no symbolic link
+		return err
+	}
+	info, err := os.Lstat(private)
+	if err != nil {
+		return err
+	}
+	if info.Mode().Type() != fs.ModeSocket {
+		return fmt.Errorf("%s is no socket", path)
+	}
+	if err := os.Chown(private, os.Getuid(), os.Getgid()); err != nil {
+		return err
+	}
+	return os.Chmod(private, 0o600)
+}
+
+// pull calls use with the exports of beginPull, and makes sure that their job has lasted to the end.
+func (o *opening) pull(ctx context.Context, disks []driver.OpenedDisk,
+	use func(context.Context, []driver.OpenedDisk) error) error {
+	o.unlock()
+	useErr := use(ctx, disks)
+	j, err := o.host.job(ctx, o.guest)
+	switch {
+	case err == nil && !j.backsUp():
+		return driver.Errorf(driver.KindUnavailable, "%s: QEMU has ended the export", o.what())
+	case useErr != nil:
+		return useErr
+	}
+	return err
+}

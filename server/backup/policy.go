@@ -1,0 +1,137 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/internal/schedule"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// RuleSetPolicy is the rule for setting and deleting policies. One for all projects also needs an administrator.
+var RuleSetPolicy = policy.Define("kilonova:backup_policies:set", policy.MemberOrAdmin)
+
+var policyName = lazyregexp.New(`^[a-zA-Z0-9][\w.-]{0,62}$`)
+
+func policyID(project structs.ProjectID, name string) string {
+	return uuid.NewSHA1(uuid.NameSpaceOID, []byte("backup-policy/"+string(project)+"/"+name)).String()
+}
+
+// FindPolicy returns the policy with an id, or that of the caller's project with a name.
+func FindPolicy(rd state.Reader, caller policy.Caller, asked string) (*backups.Policy, error) {
+	p := cmp.Or(backups.GetPolicy(rd, policyID(caller.ProjectID, asked)), backups.GetPolicy(rd, asked))
+	if p == nil || !caller.Can(policy.SeeProject, policy.Target{ProjectID: p.ProjectID}) {
+		return nil, structs.Errorf(structs.KindNotFound, "the project has no backup policy %.80q", asked)
+	}
+	return p, nil
+}
+
+// SetPolicy creates or replaces the policy of the caller's project with a name. The backups that it does not keep
+// expire at the next scan.
+func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups.Policy) error {
+	if err := caller.Authorize(RuleSetPolicy, caller.Own()); err != nil {
+		return err
+	}
+	if caller.ProjectID == "" {
+		return structs.Errorf(structs.KindForbidden, "a backup policy belongs to a project (want a token for one)")
+	}
+	p.TimeZone = cmp.Or(p.TimeZone, "UTC")
+	if err := checkPolicy(&p); err != nil {
+		return err
+	}
+	to, err := s.Targets.writable(ctx, p.Target)
+	if err != nil {
+		return err
+	}
+	p.Target = to.Name
+	p.ID, p.CreatedAt = policyID(caller.ProjectID, p.Name), s.now()
+	p.ProjectID, p.UserID = caller.ProjectID, caller.UserID
+	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: p, Admin: caller.IsAdmin()})
+	return err
+}
+
+// maxKept leaves room below backups.MaxPerSource for the next run, and for backups that users ask for.
+const maxKept = 180
+
+func checkPolicy(p *backups.Policy) error {
+	if !policyName.MatchString(p.Name) || uuid.Validate(p.Name) == nil {
+		return invalid("invalid name %.80q of a policy (want 1 to 63 letters, digits and _.-, and no id)", p.Name)
+	}
+	if _, err := schedule.Parse(p.Cron, p.TimeZone); err != nil {
+		return invalid("%v", err)
+	}
+	if len([]rune(p.Tag)) > 60 {
+		return invalid("the tag is too long (want at most 60 characters)")
+	}
+	total := 0
+	for _, n := range []int{p.Keep.Last, p.Keep.Hourly, p.Keep.Daily, p.Keep.Weekly, p.Keep.Monthly, p.Keep.Yearly} {
+		if n < 0 || n > maxKept {
+			return invalid("invalid number %d in keep (want 0 to %d)", n, maxKept)
+		}
+		total += n
+	}
+	if total == 0 || total > maxKept {
+		return invalid("the policy keeps %d backups of an instance (want 1 to %d)", total, maxKept)
+	}
+	return nil
+}
+
+// policyToChange is FindPolicy for a caller who must be entitled to set policies.
+func (s *Service) policyToChange(ctx context.Context, caller policy.Caller,
+	asked string) (state.Reader, *backups.Policy, error) {
+	if err := caller.Authorize(RuleSetPolicy, caller.Own()); err != nil {
+		return nil, nil, err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err := FindPolicy(rd, caller, asked)
+	return rd, p, err
+}
+
+// RunPolicy makes all backups of a policy due, as a time of its schedule does.
+func (s *Service) RunPolicy(ctx context.Context, caller policy.Caller, asked string) error {
+	_, p, err := s.policyToChange(ctx, caller, asked)
+	if err != nil {
+		return err
+	}
+	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{
+		Policy: backups.Policy{ID: p.ID, AskedAt: s.now()}, Run: true, Admin: caller.IsAdmin()})
+	return err
+}
+
+// DeletePolicy deletes a policy that no job names. Its backups stay, and do not expire.
+func (s *Service) DeletePolicy(ctx context.Context, caller policy.Caller, asked string) error {
+	rd, p, err := s.policyToChange(ctx, caller, asked)
+	if err != nil {
+		return err
+	}
+	for j := range jobs.OfProject(rd, p.ProjectID) {
+		names := func(g jobs.Group) bool { return g.Backup == p.Name }
+		if j.Goal == jobs.Running && slices.ContainsFunc(jobs.CurrentVersion(rd, j).Groups, names) {
+			return conflict("job %s names the backup policy %s: change or stop the job first", j.Job, p.Name)
+		}
+	}
+	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: backups.Policy{ID: p.ID},
+		Delete: true, Admin: caller.IsAdmin()})
+	return err
+}
+
+// NextRun returns the next time of a policy's schedule.
+func NextRun(p *backups.Policy, now time.Time) time.Time {
+	s, err := schedule.Parse(p.Cron, p.TimeZone)
+	if err != nil {
+		return time.Time{}
+	}
+	return s.Next(now).UTC()
+}

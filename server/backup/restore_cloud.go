@@ -1,0 +1,124 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	statefile "github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/backup/target"
+)
+
+// RestoreCloud replaces the state with that in a backup, and brings back the images and objects that it names. The
+// caller must be entitled to that. check may refuse the state; it is called before the data is written, and again
+// before the state is.
+func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest,
+	check func(info *statefile.Info, state []byte) error) (*api.CloudRestore, error) {
+	folder, m, err := s.findCloud(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	snapshot, err := folder.ReadState(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	saved := state.NewStore()
+	if err := saved.Restore(bytes.NewReader(snapshot)); err != nil {
+		return nil, invalid("cannot decode the state that version %s has saved: %v", m.Cloud.Version, err)
+	}
+	info := statefile.Describe(saved.Snapshot(), m.Cloud.Version, m.CreatedAt)
+	if err := check(&info, snapshot); err != nil {
+		return nil, err
+	}
+	r := &cloudReader{folder: folder, manifest: m, shelves: s.shelves(saved.Snapshot())}
+	if err := r.putBack(ctx); err != nil {
+		return nil, err
+	}
+	if len(r.damaged) > 0 && !req.AllowDamaged {
+		return nil, conflict("backup %s has damaged data of %d images or objects, such as %s: choose another one with "+
+			"-at, or give -allow-damaged to restore the rest", m.ID, len(r.damaged), r.damaged[0])
+	}
+	if err := check(&info, snapshot); err != nil {
+		return nil, err
+	}
+	index, err := s.core.Restore(ctx, snapshot)
+	if err != nil {
+		return nil, err
+	}
+	s.Logger.Info("cloud restored", "backup_id", m.ID, "saved_at", m.CreatedAt)
+	ctx = context.WithoutCancel(ctx)
+	// The replaced state may have removed data since it was found to be there.
+	if err := errors.Join(r.putBack(ctx), s.Scan(ctx)); err != nil {
+		return nil, structs.Errorf(structs.KindOf(err), "the state was restored, but its data and backups could not be "+
+			"checked: %v; log in with the restored password, and repeat the command", err)
+	}
+	return &api.CloudRestore{BackupID: m.ID, CreatedAt: api.Time{Time: m.CreatedAt}, Index: index,
+		Instances: info.Instances, Files: r.written, Missing: len(r.damaged) + len(m.Cloud.Lost)}, nil
+}
+
+func (s *Service) findCloud(ctx context.Context, req *api.CloudRestoreRequest) (*target.Folder, *target.Manifest,
+	error) {
+	targets := s.Targets.Own
+	if req.Target != "" {
+		t, err := s.Targets.own(req.Target)
+		if err != nil {
+			return nil, nil, invalid("%v: send the command to a server that has it", err)
+		}
+		targets = []*target.Target{t}
+	}
+	if len(targets) == 0 {
+		return nil, nil, conflict("this server has no backup target: add the block server.backup.target to its " +
+			"configuration, or send the command to a server that has one")
+	}
+	return target.FindCloud(ctx, targets, req.At.Time)
+}
+
+// cloudReader brings back the files in one backup of the cloud.
+type cloudReader struct {
+	folder   *target.Folder
+	manifest *target.Manifest
+	shelves  []shelf
+
+	mu      sync.Mutex // guards the fields below
+	written int
+	damaged []string
+}
+
+// putBack writes the files that the servers lack. A repetition goes on where it has stopped.
+func (r *cloudReader) putBack(ctx context.Context) error {
+	r.damaged = nil
+	group, running := errgroup.WithContext(ctx)
+	group.SetLimit(parallelPacks)
+	for _, to := range r.shelves {
+		for _, d := range r.manifest.Disks {
+			if strings.HasPrefix(d.Name, to.prefix) {
+				group.Go(func() error { return r.putPackBack(running, to, &d) })
+			}
+		}
+	}
+	return group.Wait()
+}
+
+func (r *cloudReader) putPackBack(ctx context.Context, to shelf, d *target.Disk) error {
+	for f, data := range r.folder.OpenDisk(ctx, d).Files {
+		written, err := to.putBack(ctx, f, data)
+		if err != nil && !errors.Is(err, target.ErrDamaged) {
+			return err
+		}
+		r.mu.Lock()
+		if err != nil {
+			r.damaged = append(r.damaged, to.prefix+f.Name)
+		} else if written {
+			r.written++
+		}
+		r.mu.Unlock()
+	}
+	return nil
+}

@@ -1,0 +1,304 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
+	"github.com/kilonova-cloud/kilonova/server/backup/target"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+// newest returns the first available backup, or nil.
+func newest(all iter.Seq[*backups.Backup]) *backups.Backup {
+	for b := range all {
+		if b.Status == backups.Available {
+			return b
+		}
+	}
+	return nil
+}
+
+// RestoreLost takes the next step for each volume and instance whose hosts are fenced. A volume is created again
+// from its newest backup. When all volumes of an instance are there, it is evacuated, and its local disks are
+// filled. The caller must be an administrator, and repeats the call while anything waits.
+func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
+	req *api.LostRestoreRequest) ([]api.LostRestore, error) {
+	if len(req.Begun) == 0 {
+		if err := s.scanAll(ctx); err != nil {
+			return nil, structs.Errorf(structs.KindOf(err), "cannot tell which backups are the newest: %w", err)
+		}
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := &rescue{Service: s, rd: rd, caller: caller, dryRun: req.DryRun, begun: map[string]bool{},
+		volumes: map[structs.VolumeID]api.LostRestore{}}
+	for _, id := range req.Begun {
+		r.begun[id] = true
+	}
+	all := []api.LostRestore{}
+	for v := range volumes.Volumes(rd) {
+		if item, isLost := r.volume(ctx, v); isLost {
+			all, r.volumes[v.ID] = append(all, item), item
+		}
+	}
+	for ins := range instances.AllInstances(rd) {
+		h := instances.GetHost(rd, ins.HostID)
+		switch {
+		case h == nil || !ins.Counts() || r.begun[string(ins.ID)]:
+		case h.Status == instances.HostDown:
+			all = append(all, r.instance(ctx, h, ins))
+		case r.brokeOff(ins):
+			all = append(all, conclude(itemOf(instanceSource(ins)), conflict("its restore has broken off: run `kilonova "+
+				"backup restore -in-place %s`, and start it", ins.Incomplete.BackupID)))
+		}
+	}
+	return all, ctx.Err()
+}
+
+// scanAll scans the targets of this server, and has other servers scan those of which there are records.
+func (s *Service) scanAll(ctx context.Context) error {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	names := map[string]bool{}
+	for _, t := range s.Targets.Own {
+		names[t.Name()] = true
+	}
+	for f := range backups.Folders(rd) {
+		names[f.Target] = true
+	}
+	for name := range names {
+		_, err := s.Targets.ask(ctx, methodScan, &peerRequest{Key: backups.Key{Target: name}}, s.ownScan)
+		if errors.Is(err, target.ErrDamaged) { // it may be the newest backup of something
+			return conflict("%v; move that file away to use an older backup", err)
+		}
+		if err != nil && !structs.IsKind(err, structs.KindNotSupported) { // a target that no server has is gone
+			return err
+		}
+	}
+	return nil
+}
+
+// rescue is one call of RestoreLost.
+type rescue struct {
+	*Service
+	rd      state.Reader
+	caller  policy.Caller
+	dryRun  bool
+	begun   map[string]bool                      // ids
+	volumes map[structs.VolumeID]api.LostRestore // those that are not there yet
+}
+
+// brokeOff reports whether an instance has only a part of one of its own backups, as after an earlier call.
+func (r *rescue) brokeOff(ins *instances.Instance) bool {
+	if ins.Incomplete == nil || ins.OperationID != "" {
+		return false
+	}
+	b := backups.Get(r.rd, ins.Incomplete.BackupID)
+	return b != nil && b.SourceID == string(ins.ID)
+}
+
+func itemOf(of Source) api.LostRestore {
+	return api.LostRestore{Kind: of.Kind.String(), ID: of.ID, Name: of.Name, ProjectID: string(of.ProjectID)}
+}
+
+// conclude gives an item the result of the attempt to begin its restore.
+func conclude(item api.LostRestore, err error) api.LostRestore {
+	item.Status = api.LostRestoring
+	if err != nil {
+		item.Status, item.Note = api.LostRefused, err.Error()
+	}
+	return item
+}
+
+// choose returns the newest backup that can be read. It notes in item that a newer one cannot.
+func (r *rescue) choose(ctx context.Context, all iter.Seq[*backups.Backup],
+	item *api.LostRestore) (*target.Manifest, error) {
+	var failure error
+	for b := range all {
+		if b.Content == nil || b.Status == backups.Deleting {
+			continue
+		}
+		if b.Status != backups.Available {
+			item.Note = cmp.Or(item.Note, fmt.Sprintf("its newer backup %s is %s", b.ID, b.Status))
+			continue
+		}
+		m, err := r.Targets.describe(ctx, b)
+		if err == nil {
+			item.BackupID, item.BackupAt = m.ID, api.Time{Time: m.CreatedAt}
+			return m, nil
+		}
+		if structs.Transient(err) { // an older one would lose data for nothing
+			return nil, err
+		}
+		failure = cmp.Or(failure, err)
+		item.Note = cmp.Or(item.Note, fmt.Sprintf("its newer backup %s cannot be read: %v", b.ID, err))
+	}
+	return nil, failure
+}
+
+func (r *rescue) volume(ctx context.Context, v *volumes.Volume) (item api.LostRestore, isLost bool) {
+	item = itemOf(volumeSource(v))
+	switch {
+	case v.BeingRestored():
+		item.BackupID = string(v.Jobs[0].Saved.BackupID)
+		return conclude(item, nil), v.Jobs[0].Number > 1 // the first job is that of a new volume
+	case !commands.VolumeIsLost(r.rd, v):
+		survives := func(h structs.HostID) bool { return !commands.HostIsGone(r.rd, h) }
+		stranded := len(v.Copies) > 0 && v.Status != volumes.Deleting && !slices.ContainsFunc(v.InSync(), survives)
+		return conclude(item, conflict("only a stale copy is left: keep that with `kilonova volume recover`, or restore "+
+			"a backup with -volume")), stranded
+	case r.begun[item.ID]:
+		item.Status, item.Note = api.LostFailed, "`kilonova volume status "+item.ID+"` shows why"
+		return item, true
+	}
+	m, err := r.choose(ctx, backups.WithVolume(r.rd, v.ID), &item)
+	if err == nil && m == nil {
+		item.Status = api.LostNoBackup
+		neverCreated := v.NoData && (v.Store == "" || len(v.Copies) > 0)
+		return item, !neverCreated
+	}
+	if err := cmp.Or(err, commands.CheckRenewal(r.rd, v)); err != nil || r.dryRun {
+		return conclude(item, err), true
+	}
+	index := slices.Index(namesOf(m.Disks), item.ID)
+	_, err = commands.VolumeRenew.Propose(ctx, r.core, &commands.RenewRequest{
+		Action:  volumes.Action{VolumeID: v.ID, RequestID: r.caller.RequestID, Now: r.now()},
+		From:    volumes.SavedDisk{BackupID: structs.InstanceBackupID(m.ID), Index: index},
+		SizeGiB: gibOf(&m.Disks[index])})
+	return conclude(item, err), true
+}
+
+// awaitedVolumes reports whether volumes of an instance are being restored. It returns an error if one cannot be.
+func (r *rescue) awaitedVolumes(ins *instances.Instance) (awaited bool, _ error) {
+	for a := range volumes.InstanceDisks(r.rd, ins.ID) {
+		item, isLost := r.volumes[a.VolumeID]
+		if isLost && item.Status != api.LostRestoring {
+			return false, conflict("its volume %s is lost, and is not being restored", a.VolumeID)
+		}
+		awaited = awaited || isLost
+	}
+	return awaited, nil
+}
+
+func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances.Instance) api.LostRestore {
+	item := itemOf(instanceSource(ins))
+	if !commands.HostIsGone(r.rd, h.ID) {
+		return conclude(item, conflict("its host is not fenced: if that is lost, run `kilonova host fence %s`", h.Name))
+	}
+	if ins.OperationID != "" {
+		return conclude(item, conflict("it has an operation: repeat the command when that has ended"))
+	}
+	m, err := r.choose(ctx, backups.OfSource(r.rd, ins.ID), &item)
+	if err != nil {
+		return conclude(item, err)
+	}
+	op := newOperation(r.caller, ins.ID, instances.OpEvacuate)
+	op.RequestID = "req-" + nomadlike.NewUUID() // it stands for this instance's operations
+	local := slices.DeleteFunc(disksOf(r.rd, ins), func(d target.Disk) bool { return d.Volume != nil })
+	switch {
+	case ins.Incomplete != nil:
+		item.Note = "it only moves, and stays off until its earlier restore or import is completed"
+	case len(local) > 0 && len(h.PoolTraits()) > 0 && !ins.Encrypted():
+		// They may be newer than any backup, or gone with their pool. Only a person can tell.
+		err = conflict("its local disks are in Ceph: evacuate it if the pool has survived, or else %s", advice)
+	case m != nil:
+		op.Args.Restore, err = localRestore(ins, local, m)
+	case len(local) > 0:
+		item.Status = api.LostNoBackup
+		return item
+	}
+	awaited, volumeErr := r.awaitedVolumes(ins)
+	if err := cmp.Or(err, volumeErr); err != nil || r.dryRun {
+		return conclude(item, err)
+	}
+	if awaited {
+		item.Status = api.LostWaiting
+		return item
+	}
+	item.RequestID = op.RequestID
+	return conclude(item, r.evacuate(ctx, ins, op))
+}
+
+// localRestore returns the restore of the local disks and the firmware of an instance. Its volumes are left out:
+// they have survived with newer data, or are restored by themselves.
+func localRestore(ins *instances.Instance, local []target.Disk, m *target.Manifest) (*instances.Restore, error) {
+	restore := &instances.Restore{BackupID: structs.InstanceBackupID(m.ID), Disks: make([]string, len(m.Disks))}
+	for _, d := range local {
+		i := slices.Index(namesOf(m.Disks), d.Name)
+		if i < 0 {
+			return nil, conflict("its newest backup lacks the disk %s: %s", d.Name, advice)
+		}
+		restore.Disks[i] = d.Name
+	}
+	return restore, sameHardware(ins, m)
+}
+
+func (r *rescue) evacuate(ctx context.Context, ins *instances.Instance, op instances.Operation) (err error) {
+	img := images.GetImage(r.rd, ins.ImageID)
+	if op.Args.Restore != nil && !ins.Flavor.RootOnVolume && (img == nil || !img.HasData()) {
+		if ins.Flavor.RootGiB == 0 {
+			return conflict("its image is gone, and its flavor has no size for the root disk: %s", advice)
+		}
+		op.Args.ImageID, err = r.blankImage(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	op.Args.DataGiB = operation.DataGiB(r.rd, op.Kind, ins, op.Args.ImageID)
+	begun, err := commands.OperationCreate.Propose(ctx, r.core, &instances.OperationCreateRequest{Operation: op,
+		Migration: structs.MigrationID(nomadlike.NewUUID()), Admin: true, IfIndex: ins.ModifyIndex, Now: r.now()})
+	if err == nil && begun == "" {
+		return conflict("it has changed meanwhile: repeat the command")
+	}
+	return err
+}
+
+const blankImageName = "blank root disk of restored instances"
+
+// blankImage returns the image of zeros from which a host makes a root disk whose own image was deleted. It has no
+// project, so that only administrators see it.
+func (s *Service) blankImage(ctx context.Context) (structs.ImageID, error) {
+	const size = 1 << 20
+	sums, err := s.storeBlob(ctx, bytes.NewReader(make([]byte, size)))
+	if err != nil {
+		return "", err
+	}
+	servers, err := s.core.Blobs().Spread(ctx, sums.SHA512)
+	if err != nil {
+		return "", err
+	}
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return "", err
+	}
+	for img := range images.ImagesByBytes(rd, sums.SHA512) {
+		if img.ProjectID == "" && img.Name == blankImageName && img.HasData() {
+			return img.ID, nil
+		}
+	}
+	img := images.Image{ID: structs.ImageID(nomadlike.NewUUID()), Name: blankImageName, Visibility: "private",
+		Status: images.ImageActive, DiskFormat: "raw", ContainerFormat: "bare", Protected: true, Hidden: true,
+		Size: size, VirtualSize: size, MD5: sums.MD5, SHA512: sums.SHA512, Servers: servers, CreatedAt: s.now(),
+		UpdatedAt: s.now()}
+	_, err = images.ImageUpsert.Propose(ctx, s.core, &images.ImageUpsertRequest{Image: img, Create: true})
+	return img.ID, err
+}

@@ -1,0 +1,221 @@
+// Package target stores backups in a directory or an S3 bucket.
+//
+// website/docs/backup-format.md describes the files. Every later release must open them, which the
+// recorded target in testdata checks.
+//
+// Errors have a kind of package structs: KindUnavailable if the target cannot be reached,
+// KindNoCapacity if it is full, KindInvalid for a wrong passphrase or argument, KindNotSupported for
+// a newer format, and KindConflict for damage, another writer and a write to a read-only target.
+// After a context has ended, the error is the context's.
+package target
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// Names at the top of a target.
+const (
+	keyName    = "key.json"
+	writerName = "writer.json"
+)
+
+// maxSmallFile bounds the files of the key and the writer, in bytes.
+const maxSmallFile = 64 << 10
+
+// ErrDamaged is the cause of the error for a missing or corrupt chunk, and for a corrupt manifest.
+var ErrDamaged = errors.New("damaged")
+
+// Options configure a Target. Exactly one of Dir and S3 is set.
+type Options struct {
+	Name       string
+	Dir        string // must exist
+	S3         *S3Options
+	Passphrase []byte
+	ReadOnly   bool
+	// MinFree is the number of bytes that Put leaves free in Dir.
+	MinFree int64
+}
+
+// Target is a directory or a bucket with backups. It is safe for concurrent use.
+type Target struct {
+	name       string
+	readOnly   bool
+	passphrase []byte
+	cost       cost // of a new key file
+	store      store
+	minFree    int64
+
+	unlocking sync.Mutex // lets only one caller run Argon2id
+	unlocked  atomic.Pointer[unlocked]
+}
+
+// New returns a target. It does no I/O: the target connects and derives its keys at the first use,
+// and tries again after a failure.
+func New(o Options) (*Target, error) {
+	t := &Target{name: o.Name, readOnly: o.ReadOnly, passphrase: bytes.Clone(o.Passphrase), cost: defaultCost}
+	switch {
+	case len(o.Passphrase) == 0:
+		return nil, t.errorf(structs.KindInvalid, "has no passphrase")
+	case (o.Dir == "") == (o.S3 == nil):
+		return nil, t.errorf(structs.KindInvalid, "needs either a directory or an S3 bucket")
+	case o.S3 == nil:
+		t.store, t.minFree = directory(o.Dir), o.MinFree
+		return t, nil
+	}
+	b, err := newBucket(*o.S3)
+	if err != nil {
+		return nil, t.errorf(structs.KindInvalid, "has invalid settings: %v", err)
+	}
+	t.store = b
+	return t, nil
+}
+
+// Name returns the name that the configuration gives the target.
+func (t *Target) Name() string { return t.name }
+
+// ReadOnly reports whether the target refuses all changes.
+func (t *Target) ReadOnly() bool { return t.readOnly }
+
+// Close closes idle connections. The target stays usable.
+func (t *Target) Close() { t.store.close() }
+
+// Writer identifies the cloud that writes to a target.
+type Writer struct {
+	Cluster string `json:"cluster"`
+	// RestoredAt is when the cloud was last restored from a saved state, or zero.
+	RestoredAt time.Time `json:"restored_at,omitzero"`
+}
+
+// Claim makes w the writer of a target that has none, or whose writer is the same cluster before a
+// later restore. Any other writer is a KindConflict. Call Claim before each run that writes: it
+// also creates the key of an unused target.
+func (t *Target) Claim(ctx context.Context, w Writer) error {
+	if err := t.checkWritable(); err != nil {
+		return err
+	}
+	if w.Cluster == "" {
+		return t.errorf(structs.KindInvalid, "needs the id of the cluster that writes")
+	}
+	if err := t.ensureKey(ctx); err != nil {
+		return err
+	}
+	w.RestoredAt = w.RestoredAt.UTC()
+	own, err := json.Marshal(w)
+	if err != nil {
+		return err
+	}
+	own = append(own, '\n')
+	text, err := t.store.read(ctx, writerName, nil, maxSmallFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := t.store.create(ctx, writerName, own); err != nil && !errors.Is(err, fs.ErrExist) {
+			return t.failure(ctx, "create "+writerName, err)
+		}
+		text, err = t.store.read(ctx, writerName, nil, maxSmallFile)
+	}
+	if err != nil && !errors.Is(err, errTooLarge) {
+		return t.failure(ctx, "read "+writerName, err)
+	}
+	var current Writer
+	switch {
+	case json.Unmarshal(text, &current) != nil || current.Cluster == "":
+		return t.errorf(structs.KindConflict, "has a damaged file %s: delete it if no other cloud writes to the target",
+			writerName)
+	case current.Cluster != w.Cluster:
+		return t.errorf(structs.KindConflict, "is written by the cluster %.64q: set read_only = true to restore from "+
+			"it, or delete its file %s if that cluster is gone for good", current.Cluster, writerName)
+	case current.RestoredAt.After(w.RestoredAt):
+		return t.errorf(structs.KindConflict, "is written by a copy of this cluster that was restored at %s: set "+
+			"read_only = true, or delete its file %s if that copy is gone for good",
+			current.RestoredAt.UTC().Format(time.RFC3339), writerName)
+	case current.RestoredAt.Before(w.RestoredAt):
+		return t.failure(ctx, "write "+writerName, t.store.write(ctx, writerName, own))
+	}
+	return nil
+}
+
+// Instances returns the sorted ids of the instances that have a folder.
+func (t *Target) Instances(ctx context.Context) ([]string, error) { return t.Sources(ctx, Instances) }
+
+// Sources returns the sorted ids of the folders of a kind.
+func (t *Target) Sources(ctx context.Context, kind Kind) ([]string, error) {
+	return t.ids(ctx, string(kind))
+}
+
+// ids returns the sorted names in a folder that are ids.
+func (t *Target) ids(ctx context.Context, folder string) ([]string, error) {
+	names, err := t.store.children(ctx, folder)
+	if err != nil {
+		return nil, t.failure(ctx, "list "+folder, err)
+	}
+	// After the listing, so that a target that has just been unmounted does not look empty.
+	if master, err := t.loadKey(ctx); master == nil {
+		return nil, err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !idForm.MatchString(name) })
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+var idForm = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)
+
+func checkID(what, id string) error {
+	if !idForm.MatchString(id) {
+		return structs.Errorf(structs.KindInvalid, "invalid %s id %.80q (want up to 64 letters, digits, dashes and "+
+			"underscores)", what, id)
+	}
+	return nil
+}
+
+func (t *Target) checkWritable() error {
+	if t.readOnly {
+		return t.errorf(structs.KindConflict, "is read-only")
+	}
+	return nil
+}
+
+// errorf returns an error whose subject is the target.
+func (t *Target) errorf(kind structs.Kind, format string, args ...any) error {
+	return structs.Errorf(kind, "the backup target %q "+format, append([]any{t.name}, args...)...)
+}
+
+// failure converts an error of the store. It returns nil for nil.
+func (t *Target) failure(ctx context.Context, what string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, errFull) || secretfile.DiskFull(err):
+		return t.errorf(structs.KindNoCapacity, "is full: delete backups or give it more space")
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		err = e.Err // users of projects see the message
+	}
+	return t.errorf(structs.KindUnavailable, "cannot %s: %v", what, err)
+}
+
+// checkRoom returns KindNoCapacity if a chunk could use up the reserve of a directory.
+func (t *Target) checkRoom() error {
+	dir, ok := t.store.(directory)
+	if !ok || t.minFree == 0 {
+		return nil
+	}
+	_, free, err := diskspace.Of(string(dir))
+	if err == nil && free < t.minFree+ChunkSize { // the write reports other errors better
+		return t.errorf(structs.KindNoCapacity, "is full: it keeps %d MiB free for the server", t.minFree>>20)
+	}
+	return nil
+}

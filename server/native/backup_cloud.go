@@ -1,0 +1,30 @@
+package native
+
+import (
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+)
+
+func (s *service) restoreCloud(r *httpapi.Request) (any, error) {
+	var req api.CloudRestoreRequest
+	if err := body.Unmarshal(r.Body, &req); err != nil {
+		return nil, httpapi.BadRequest("invalid request: %v", err)
+	}
+	return s.opts.Backups.RestoreCloud(r.Context(), &req, func(info *backup.Info, saved []byte) error {
+		if err := checkRestore(r, info, saved); err != nil {
+			return err
+		}
+		return r.Reauthenticate()
+	})
+}
+
+func (s *service) restoreLost(r *httpapi.Request) (any, error) {
+	var req api.LostRestoreRequest
+	if err := body.Unmarshal(r.Body, &req); err != nil {
+		return nil, httpapi.BadRequest("invalid request: %v", err)
+	}
+	lost, err := s.opts.Backups.RestoreLost(r.Context(), r.Caller, &req)
+	return map[string]any{"lost": lost}, err
+}

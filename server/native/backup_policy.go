@@ -1,0 +1,146 @@
+package native
+
+import (
+	"net/http"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/server/backup"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
+	"github.com/kilonova-cloud/kilonova/server/policy"
+)
+
+func (s *service) backupPolicyRoutes() []httpapi.Route {
+	const one = "/backup-policies/{id}"
+	show := httpapi.ReaderOrAdmin("kilonova:backup_policies:show")
+	return []httpapi.Route{
+		{Method: http.MethodGet, Path: "/backup-policies", Rule: show, Query: flagsQuery("all_projects"),
+			Handler: s.listBackupPolicies},
+		{Method: http.MethodGet, Path: one, Rule: show, Query: noQuery, Handler: s.showBackupPolicy},
+		{Method: http.MethodPut, Path: one, Rule: backup.RuleSetPolicy, Query: noQuery,
+			Body: schemaOf[api.BackupPolicySpec]("cron", "keep"), Handler: s.setBackupPolicy},
+		{Method: http.MethodPost, Path: one + "/run", Rule: backup.RuleSetPolicy, Query: noQuery,
+			Status: http.StatusAccepted, Handler: s.runBackupPolicy},
+		{Method: http.MethodDelete, Path: one, Rule: backup.RuleSetPolicy, Query: noQuery,
+			Status: http.StatusNoContent, Handler: s.deleteBackupPolicy},
+	}
+}
+
+func viewBackupPolicy(p *backups.Policy) *api.BackupPolicy {
+	return &api.BackupPolicy{ID: p.ID, Name: p.Name, ProjectID: string(p.ProjectID),
+		OverdueInstances: []api.OverdueInstance{}, BackupPolicySpec: api.BackupPolicySpec{Cron: p.Cron,
+			TimeZone: p.TimeZone, Keep: api.BackupKeep(p.Keep), Target: p.Target, Tag: p.Tag,
+			AllProjects: p.AllProjects}}
+}
+
+func streamBackupPolicy(v any, c *policy.Caller, all bool) any {
+	if p, ok := v.(*backups.Policy); ok && (all || p.ProjectID == c.ProjectID) {
+		return viewBackupPolicy(p)
+	}
+	return nil
+}
+
+const maxOverdueShown = 100
+
+// viewWholePolicy adds the state of the sources that the caller may see.
+func (s *service) viewWholePolicy(st state.Reader, p *backups.Policy, c policy.Caller) *api.BackupPolicy {
+	v, admin := viewBackupPolicy(p), c.IsAdmin()
+	now := s.opts.Backups.Now()
+	v.NextRun.Time = backup.NextRun(p, now)
+	for standing := range backup.Standings(st, p, now) {
+		if !admin && standing.ProjectID != c.ProjectID {
+			continue
+		}
+		switch standing.Kind {
+		case backups.KindInstance:
+			v.Instances++
+		case backups.KindVolume:
+			v.Volumes++
+		}
+		if standing.Pending {
+			v.Pending++
+		}
+		if standing.Overdue {
+			v.Overdue++
+		}
+		if standing.Overdue && v.Overdue <= maxOverdueShown {
+			v.OverdueInstances = append(v.OverdueInstances, viewOverdue(standing, admin))
+		}
+	}
+	return v
+}
+
+func viewOverdue(standing backup.Standing, admin bool) api.OverdueInstance {
+	v := api.OverdueInstance{Kind: standing.Kind.String(), ID: standing.ID, Name: standing.Name,
+		Reason: "it waits for its host, or for the end of an operation"}
+	if standing.Last != nil {
+		v.LastBackup = stamp(standing.Last.CreatedAt)
+	}
+	if standing.Run != standing.Last {
+		run := viewBackup(standing.Run, admin)
+		v.Reason = run.Status
+		if run.Error != "" {
+			v.Reason += ": " + run.Error
+		}
+	}
+	return v
+}
+
+func (s *service) listBackupPolicies(r *httpapi.Request) (any, error) {
+	project, all, err := requestedProject(r)
+	if err != nil {
+		return nil, err
+	}
+	st, err := view(r)
+	if err != nil {
+		return nil, err
+	}
+	source := backups.PoliciesOf(st, project)
+	if all {
+		source = backups.Policies(st)
+	}
+	out := []*api.BackupPolicy{}
+	for p := range source {
+		out = append(out, s.viewWholePolicy(st, p, r.Caller))
+	}
+	return map[string]any{"policies": out}, nil
+}
+
+func (s *service) showBackupPolicy(r *httpapi.Request) (any, error) {
+	st, err := view(r)
+	if err != nil {
+		return nil, err
+	}
+	p, err := backup.FindPolicy(st, r.Caller, r.Vars["id"])
+	if err != nil {
+		return nil, err
+	}
+	return s.viewWholePolicy(st, p, r.Caller), nil
+}
+
+func (s *service) setBackupPolicy(r *httpapi.Request) (any, error) {
+	var spec api.BackupPolicySpec
+	if err := body.Unmarshal(r.Body, &spec); err != nil {
+		return nil, httpapi.BadRequest("invalid policy: %v", err)
+	}
+	err := s.opts.Backups.SetPolicy(r.Context(), r.Caller, backups.Policy{Name: r.Vars["id"], Cron: spec.Cron,
+		TimeZone: spec.TimeZone, Keep: backups.Keep(spec.Keep), Target: spec.Target, Tag: spec.Tag,
+		AllProjects: spec.AllProjects})
+	if err != nil {
+		return nil, err
+	}
+	return s.showBackupPolicy(r)
+}
+
+func (s *service) runBackupPolicy(r *httpapi.Request) (any, error) {
+	if err := s.opts.Backups.RunPolicy(r.Context(), r.Caller, r.Vars["id"]); err != nil {
+		return nil, err
+	}
+	return s.showBackupPolicy(r)
+}
+
+func (s *service) deleteBackupPolicy(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Backups.DeletePolicy(r.Context(), r.Caller, r.Vars["id"])
+}

@@ -11,6 +11,8 @@ import (
 // ExportRequest asks for the disks of an instance.
 type ExportRequest struct {
 	InstanceID string `json:"instance_id"`
+	// DryRun opens nothing. The answer has the status planned, and a manifest with the disks as the records have them.
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
 // Export is an opening of an instance's disks, as of one moment.

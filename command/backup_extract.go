@@ -27,7 +27,8 @@ func init() {
 				"lists the target's backups. BACKUP is an id or its beginning.\n\n" +
 				"DIR must be empty or missing. It gets a qcow2 file for each disk, manifest.json, the UEFI variables " +
 				"and domain.xml, which `virsh create` starts in libvirt's network \"default\". The files are not " +
-				"encrypted. The command needs qemu-img, and room for a second copy of the largest disk's data.",
+				"encrypted. The command needs qemu-img, and room for a second copy of the largest disk's data.\n\n" +
+				"If it breaks off, repeat it with the same DIR: it then reads only what differs.",
 			flags: func(set *flag.FlagSet) {
 				set.StringVar(&f.config, "config", "", "A server's configuration, or a `FILE` with only its block "+
 					"server.backup.")
@@ -79,6 +80,7 @@ func (f *backupExtractFlags) run(ctx context.Context, s *session, args []string)
 		}})
 	line.Stop()
 	if err != nil {
+		s.noteResumable(args[1])
 		return err
 	}
 	name, _ := m.Owner()

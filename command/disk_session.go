@@ -18,7 +18,7 @@ func retry(ctx context.Context, request func() error) error {
 	return pollNative(ctx, func() (bool, error) { return true, request() })
 }
 
-// keepOpen calls touch each minute until stop, so that a host keeps its disks open while the command works locally.
+// keepOpen calls touch regularly until stop, so that a host keeps its disks open while the command works locally.
 func keepOpen(ctx context.Context, touch func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -1,10 +1,12 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,17 +18,22 @@ import (
 
 func init() {
 	register(func() *definition {
+		var dryRun bool
 		return instanceResource.command(definition{name: "export", usage: "[options] INSTANCE DIR", min: 2, max: 2,
 			synopsis: "Write an instance as qcow2 files", output: true,
+			flags: func(set *flag.FlagSet) {
+				set.BoolVar(&dryRun, "dry-run", false, "List the disks, and write nothing")
+			},
 			prose: "Copies all disks of an instance as of one moment. A running guest goes on.\n\n" +
 				"DIR must be empty or missing. It gets a qcow2 file for each disk, manifest.json, the UEFI variables " +
 				"and domain.xml, which `virsh create` starts and `kilonova instance import` reads. The files are not " +
-				"encrypted. The command needs qemu-img, and room for a second copy of the largest disk's data.",
-		}, exportInstance)
+				"encrypted. The command needs qemu-img, and room for a second copy of the largest disk's data.\n\n" +
+				"If it breaks off, repeat it with the same DIR: it then reads only what differs.",
+		}, func(ctx context.Context, q *request) error { return exportInstance(ctx, q, dryRun) })
 	})
 }
 
-func exportInstance(ctx context.Context, q *request) error {
+func exportInstance(ctx context.Context, q *request, dryRun bool) error {
 	ctx, stop := untilHangup(ctx)
 	defer stop()
 	if err := extract.Check(q.args[1]); err != nil {
@@ -37,13 +44,17 @@ func exportInstance(ctx context.Context, q *request) error {
 		return err
 	}
 	r := &exportReader{client: q.connection.native, line: &lateProgress{session: q.session}}
-	r.export, err = r.client.BeginExport(ctx, api.ExportRequest{InstanceID: id})
+	r.export, err = r.client.BeginExport(ctx, api.ExportRequest{InstanceID: id, DryRun: dryRun})
 	if err != nil {
 		return err
+	}
+	if dryRun {
+		return printExportPlan(q, r.export)
 	}
 	paths, err := r.write(ctx, q.args[1])
 	r.line.Stop()
 	if err != nil {
+		q.noteResumable(q.args[1])
 		return r.giveUp(ctx, err)
 	}
 	m := &r.manifest
@@ -56,6 +67,29 @@ func exportInstance(ctx context.Context, q *request) error {
 			_, _ = fmt.Fprintln(w, path)
 		}
 	})
+}
+
+func printExportPlan(q *request, plan api.Export) error {
+	var m target.Manifest
+	if err := json.Unmarshal(plan.Manifest, &m); err != nil {
+		return err
+	}
+	rows := [][]string{{"File", "Disk", "Size", "Encrypted here"}}
+	for n, d := range m.Disks {
+		name := d.Name
+		if d.Volume != nil {
+			name = "volume " + cmp.Or(d.Volume.Name, d.Name)
+		}
+		rows = append(rows, []string{extract.DiskFile(n), name, byteSize(d.Size), pick(d.Encrypted, "yes", "no")})
+	}
+	return q.print(m.Disks, func(w io.Writer) { table(w, rows) })
+}
+
+// noteResumable says what an export or extraction that has failed leaves in a directory.
+func (s *session) noteResumable(dir string) {
+	if extract.Resumable(dir) {
+		s.notef("%s has a part of the data, not encrypted. Repeat the command to continue, or delete it.", dir)
+	}
 }
 
 // exportReader reads one session of an export. It implements extract.Source.
@@ -146,5 +180,5 @@ func (r *exportReader) giveUp(ctx context.Context, failure error) error {
 	if cause == "" {
 		cause = "its host has closed the disks"
 	}
-	return errors.New("the export has broken off, and has left no files: " + cause)
+	return errors.New("the export has broken off: " + cause)
 }

@@ -115,7 +115,8 @@ func TestImportAndExport(t *testing.T) {
 		f.refuseLine("instance "+action+" web", "its import has not finished")
 	}
 	f.refuseTransfer("instance export web "+dir+"/early", "its import has not finished")
-	f.refuseTransfer("instance import -force -flavor large"+source, "other hardware or options")
+	f.refuseTransfer("instance export -dry-run web "+dir+"/early", "its import has not finished")
+	f.refuseTransfer("instance import -force -flavor large"+source, "other hardware, files or options")
 
 	// Each kill comes while the host opens the disks. The command goes on, and sends only the changed chunk.
 	for _, kill := range []func(){host.restart, host.killPlugins, f.servers[0].restart} {
@@ -131,7 +132,7 @@ func TestImportAndExport(t *testing.T) {
 		f.refuseLine("instance start web", "its import has not finished")
 	}
 
-	// The next command takes over the session of one that was killed, and clears what the source has cleared.
+	// The next command waits for the session of one that was killed, and clears what the source has cleared.
 	delayOpening(host, "3s")
 	killed := f.withPrograms("instance import -force" + source)
 	require.NoError(t, killed.Start())
@@ -145,6 +146,8 @@ func TestImportAndExport(t *testing.T) {
 	require.Contains(t, f.transfer("instance import -force"+source), "Sent 1.0 KiB")
 	f.refuseTransfer("instance import -force"+source, `has the name "web"`)
 	f.line("instance start web")
+	require.Regexp(t, `disk1.qcow2 +volume web-disk1 +1.0 GiB`, f.transfer("instance export -dry-run web "+dir+"/early"))
+	require.NoDirExists(t, dir+"/early")
 	out := f.exported("web")
 	requireSameDisks(t, out, root, data)
 
@@ -174,7 +177,7 @@ func (f *fleet) interrupted(line string, fault func()) (string, error) {
 	return string(rest), cmd.Wait()
 }
 
-// requireKillsInTheMiddle wants that an import goes on in a new session, and that an export does not.
+// requireKillsInTheMiddle wants that an import goes on in a new session, and an export with the next command.
 func requireKillsInTheMiddle(f *fleet) {
 	host, dir := f.clients[0], f.t.TempDir()
 	disk := filepath.Join(dir, "big.raw")
@@ -189,10 +192,13 @@ func requireKillsInTheMiddle(f *fleet) {
 		require.NoError(f.t, err, rest)
 		require.Contains(f.t, rest, "Disk 0: comparing")
 		requireSameDisks(f.t, f.exported(name), disk)
-		rest, err = f.interrupted("instance export "+name+" "+dir+"/broken", kill)
+		export := "instance export " + name + " " + filepath.Join(dir, name)
+		rest, err = f.interrupted(export, kill)
 		require.Error(f.t, err, rest)
 		require.Contains(f.t, rest, "the export has broken off")
-		require.NoDirExists(f.t, dir+"/broken")
+		require.NoFileExists(f.t, filepath.Join(dir, name, "disk0.qcow2"))
+		eventually(f.t, 2*time.Minute, "the repeated export", func() error { return f.withPrograms(export).Run() })
+		requireSameDisks(f.t, filepath.Join(dir, name), disk)
 		f.line("instance delete " + name)
 	}
 }

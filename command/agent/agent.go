@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -21,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
@@ -268,18 +270,12 @@ func (a *agent) start(ctx context.Context) error {
 
 // lockDataDir makes sure that only one agent at a time uses the data directory.
 func (a *agent) lockDataDir() error {
-	path := filepath.Join(a.config.DataDir, "agent.lock")
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return err
-	}
-	if err := tryLock(f); err != nil {
-		_ = f.Close()
-		return fmt.Errorf("data directory %s is in use by another agent",
-			a.config.DataDir)
+	f, err := filelock.Take(filepath.Join(a.config.DataDir, "agent.lock"))
+	if errors.Is(err, filelock.ErrHeld) {
+		return fmt.Errorf("data directory %s is in use by another agent", a.config.DataDir)
 	}
 	a.lock = f
-	return nil
+	return err
 }
 
 func (a *agent) tlsFiles(t config.TLS) rpc.TLSFiles {

@@ -34,20 +34,43 @@ func findExportable(rd state.Reader, caller policy.Caller, id structs.InstanceID
 	return ins, nil
 }
 
-// BeginExport makes the host of an instance open its disks for the caller.
-func (s *Service) BeginExport(ctx context.Context, caller policy.Caller, id structs.InstanceID) (*api.Export, error) {
-	rd, err := s.core.Read(ctx)
+// exportOf returns the operation that would export an instance.
+func (s *Service) exportOf(ctx context.Context, caller policy.Caller,
+	id structs.InstanceID) (rd state.Reader, ins *instances.Instance, op instances.Operation, err error) {
+	rd, err = s.core.Read(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, op, err
 	}
-	ins, err := findExportable(rd, caller, id)
+	ins, err = findExportable(rd, caller, id)
 	if err != nil {
-		return nil, err
+		return nil, nil, op, err
 	}
-	op := newOperation(caller, id, instances.OpExportDisks)
+	op = newOperation(caller, id, instances.OpExportDisks)
 	op.Args.Disks = namesOf(disksOf(rd, ins))
 	if n := len(op.Args.Disks); n > backups.MaxDisks {
-		return nil, conflict("instance %s has %d disks (want at most %d for an export)", id, n, backups.MaxDisks)
+		err = conflict("instance %s has %d disks (want at most %d for an export)", id, n, backups.MaxDisks)
+	}
+	return rd, ins, op, err
+}
+
+// PlanExport returns the disks that an export would have, or why the caller cannot have one.
+func (s *Service) PlanExport(ctx context.Context, caller policy.Caller, id structs.InstanceID) (*api.Export, error) {
+	rd, ins, op, err := s.exportOf(ctx, caller, id)
+	if err != nil {
+		return nil, err
+	}
+	if err := commands.CheckExport(rd, ins, &op); err != nil {
+		return nil, err
+	}
+	manifest, err := json.Marshal(target.Manifest{Disks: disksOf(rd, ins)})
+	return &api.Export{InstanceID: string(id), Status: "planned", Manifest: manifest}, err
+}
+
+// BeginExport makes the host of an instance open its disks for the caller.
+func (s *Service) BeginExport(ctx context.Context, caller policy.Caller, id structs.InstanceID) (*api.Export, error) {
+	_, ins, op, err := s.exportOf(ctx, caller, id)
+	if err != nil {
+		return nil, err
 	}
 	// With IfIndex no disk joins those that were authorized.
 	begun, err := commands.OperationCreate.Propose(ctx, s.core, &instances.OperationCreateRequest{Operation: op,

@@ -33,6 +33,9 @@ func (s *service) beginExport(r *httpapi.Request) (any, error) {
 	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
+	if req.DryRun {
+		return s.opts.Backups.PlanExport(r.Context(), r.Caller, structs.InstanceID(req.InstanceID))
+	}
 	return s.opts.Backups.BeginExport(r.Context(), r.Caller, structs.InstanceID(req.InstanceID))
 }
 

@@ -67,7 +67,7 @@ var BackupDelete = fsm.RegisterOnce(983, "backup-delete",
 	}).Since(fsm.FormatOwners)
 
 // checkBackupWork refuses a backup, restore, export or import that could not work, and accepts all other operations.
-func checkBackupWork(tx *state.Txn, ins *instances.Instance, op *instances.Operation) error {
+func checkBackupWork(tx state.Reader, ins *instances.Instance, op *instances.Operation) error {
 	if from := op.Args.Restore; from != nil && from.Import == "" {
 		if err := backups.CheckRestorable(tx, from.BackupID); err != nil {
 			return err
@@ -89,6 +89,11 @@ func checkBackupWork(tx *state.Txn, ins *instances.Instance, op *instances.Opera
 		}
 	}
 	return nil
+}
+
+// CheckExport returns what the state of an instance, its host or its volumes has against an export.
+func CheckExport(r state.Reader, ins *instances.Instance, op *instances.Operation) error {
+	return cmp.Or(checkBackupWork(r, ins, op), checkReady(r, ins, operation.Of(op.Kind)))
 }
 
 // restoreToNew makes the build of an instance restore a backup to its volumes, which are in the backup's order.

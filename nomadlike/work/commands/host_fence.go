@@ -91,7 +91,7 @@ func requireFenced(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 // offloadsFromFencedHost reports whether an offload can do without the instance's host h, which is down. The
 // image has the disk, and the host destroys the guest when it is back. A failed unshelve may have
 // started that guest, so the host must be proven off.
-func offloadsFromFencedHost(tx *state.Txn, h *instances.Host, ins *instances.Instance, t *operation.Table) bool {
+func offloadsFromFencedHost(tx state.Reader, h *instances.Host, ins *instances.Instance, t *operation.Table) bool {
 	return t.FreesClaim && h != nil && h.ProvesOff(ins) && settings.Reached(tx, fsm.FormatGuests)
 }
 

@@ -193,7 +193,7 @@ func locked(ins *instances.Instance) error {
 
 // checkReady refuses, in Nova's order, an instance without a host that could do it or in a state
 // that does not allow it.
-func checkReady(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
+func checkReady(tx state.Reader, ins *instances.Instance, t *operation.Table) error {
 	if operation.Places(t.Kind) && !operation.Moves(t.Kind) { // it has no host yet
 		return t.Check(ins)
 	}

@@ -138,7 +138,7 @@ func addDisks(devices *libvirtxml.DomainDeviceList, m *target.Manifest, dir stri
 			Device: "disk",
 			Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: "qcow2"},
 			Source: &libvirtxml.DomainDiskSource{
-				File: &libvirtxml.DomainDiskSourceFile{File: filepath.Join(dir, diskFile(n))}},
+				File: &libvirtxml.DomainDiskSourceFile{File: filepath.Join(dir, DiskFile(n))}},
 			Target: &libvirtxml.DomainDiskTarget{Dev: device, Bus: bus},
 		}
 		if d.CDROM {

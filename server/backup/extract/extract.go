@@ -17,8 +17,6 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
@@ -31,18 +29,14 @@ const (
 	variablesFile = "uefi-variables.fd"
 	tpmStateFile  = "tpm-state"
 	tpmKeyFile    = "tpm-key"
-	// stagingFolder has all files until they are complete.
-	stagingFolder = "incomplete"
 )
 
-func diskFile(n int) string { return fmt.Sprintf("disk%d.qcow2", n) }
-
-// parallelChunks is the number of chunks that are read at the same time.
-const parallelChunks = 4
+// DiskFile is the name of the file of a disk.
+func DiskFile(n int) string { return fmt.Sprintf("disk%d.qcow2", n) }
 
 // Options say where Write puts a backup.
 type Options struct {
-	// Dir must be empty or missing.
+	// Dir must be empty or missing, or have only what an earlier call has left.
 	Dir string
 	// TPM adds the state of the TPM and its key.
 	TPM bool
@@ -55,7 +49,7 @@ type Options struct {
 type Source interface {
 	// Chunk returns a chunk of a disk, whose sum it has verified. It is called concurrently.
 	Chunk(ctx context.Context, disk int, c target.Chunk) ([]byte, error)
-	// Confirm is called after the last chunk. Its error discards all files.
+	// Confirm is called after the last chunk. Without its success no file is complete.
 	Confirm(ctx context.Context) error
 }
 
@@ -83,8 +77,8 @@ type extraction struct {
 }
 
 // Write stores a backup as a qcow2 file for each disk, its manifest and a domain, all with mode
-// 0600, and returns their paths. After an error it removes what it has written. It needs qemu-img,
-// and room for a second copy of the largest disk's data.
+// 0600, and returns their paths. After an error the staging folder keeps the data that was read, and
+// the next call reads only what differs. It needs qemu-img, and room for a second copy of the largest disk's data.
 func Write(ctx context.Context, t *target.Target, m *target.Manifest, o Options) (paths []string, err error) {
 	return WriteFrom(ctx, folderSource{t.FolderOf(m.Source())}, m, o)
 }
@@ -99,7 +93,7 @@ func Check(dir string) error {
 		return errors.New("the name of the directory is empty")
 	}
 	entries, err := os.ReadDir(dir)
-	if len(entries) > 0 {
+	if len(entries) > 1 || (len(entries) == 1 && !Resumable(dir)) {
 		return fmt.Errorf("%s is not empty (want an empty or a new directory)", dir)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,10 +111,11 @@ func WriteFrom(ctx context.Context, source Source, m *target.Manifest, o Options
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return nil, err
 	}
-	created, err := prepare(o.Dir)
+	lock, err := lockStaging(o.Dir)
 	if err != nil {
 		return nil, err
 	}
+	defer func() { _ = lock.Close() }()
 	x := &extraction{Options: o, source: source, manifest: m, qemuImg: program}
 	_, x.total = m.Size()
 	names, err := x.stage(ctx)
@@ -130,29 +125,14 @@ func WriteFrom(ctx context.Context, source Source, m *target.Manifest, o Options
 			err = atomicfile.Replace(x.staged(name), filepath.Join(o.Dir, name))
 		}
 	}
-	if err = errors.Join(err, os.RemoveAll(x.staged(""))); err == nil {
-		return paths, nil
-	}
-	for _, path := range paths {
-		_ = os.Remove(path)
-	}
-	if created {
-		_ = os.Remove(o.Dir)
-	}
-	return nil, err
-}
-
-// prepare creates the staging folder, which also keeps a second extraction out of dir.
-func prepare(dir string) (created bool, err error) {
-	_, err = os.Stat(dir)
-	created = errors.Is(err, fs.ErrNotExist)
-	if created {
-		err = os.MkdirAll(dir, 0o711) // libvirt gives the files to QEMU's user, who must reach them
-	}
 	if err != nil {
-		return false, err
+		for _, path := range paths {
+			_ = os.Remove(path)
+		}
+		return nil, err
 	}
-	return created, os.Mkdir(filepath.Join(dir, stagingFolder), 0o700)
+	_ = lock.Close() // Windows removes no open file
+	return paths, os.RemoveAll(x.staged(""))
 }
 
 func (x *extraction) staged(name string) string { return filepath.Join(x.Dir, stagingFolder, name) }
@@ -178,10 +158,18 @@ func (x *extraction) stage(ctx context.Context) (names []string, err error) {
 		files[DomainFile] = []byte(domain + "\n")
 	}
 	for n := range m.Disks {
-		if err := x.writeDisk(ctx, n); err != nil {
-			return nil, fmt.Errorf("%s: %w", diskFile(n), err)
+		if err := x.fill(ctx, n); err != nil {
+			return nil, fmt.Errorf("disk %d: %w", n, err)
 		}
-		names = append(names, diskFile(n))
+	}
+	if err := x.source.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	for n := range m.Disks {
+		if err := x.convert(ctx, n); err != nil {
+			return nil, fmt.Errorf("%s: %w", DiskFile(n), err)
+		}
+		names = append(names, DiskFile(n))
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if len(files[name]) == 0 {
@@ -192,10 +180,7 @@ func (x *extraction) stage(ctx context.Context) (names []string, err error) {
 		}
 		names = append(names, name)
 	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return names, x.source.Confirm(ctx)
+	return names, ctx.Err()
 }
 
 // maxVariables is the size in bytes of the largest file of UEFI variables, that of aarch64.
@@ -228,66 +213,25 @@ func describe(m *target.Manifest) ([]byte, error) {
 	described.UEFIVariables = nil
 	described.TPMState, described.TPMKey = nil, nil
 	for n, d := range m.Disks {
-		described.Disks = append(described.Disks, disk{File: diskFile(n), Disk: d})
+		described.Disks = append(described.Disks, disk{File: DiskFile(n), Disk: d})
 	}
 	text, err := json.MarshalIndent(described, "", "  ")
 	return append(text, '\n'), err
 }
 
-// writeDisk fills a sparse raw file, and converts it.
-func (x *extraction) writeDisk(ctx context.Context, n int) error {
-	d, name := &x.manifest.Disks[n], diskFile(n)
-	raw, err := os.OpenFile(x.staged("disk.raw"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(raw.Name())
-	if err = raw.Truncate(d.Size); err == nil {
-		err = x.copyChunks(ctx, n, raw)
-	}
-	if err := errors.Join(err, raw.Close()); err != nil {
-		return err
-	}
+// convert replaces the raw file of a disk with a qcow2 file.
+func (x *extraction) convert(ctx context.Context, n int) error {
+	raw, name := x.staged(rawFile(n)), DiskFile(n)
 	x.report(0, name)
 	// With the format given, qemu-img interprets nothing that the guest has written.
-	cmd := exec.CommandContext(ctx, x.qemuImg, "convert", "-f", "raw", "-O", "qcow2", raw.Name(), x.staged(name))
+	cmd := exec.CommandContext(ctx, x.qemuImg, "convert", "-f", "raw", "-O", "qcow2", raw, x.staged(name))
 	output, err := cmd.CombinedOutput()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
 		return fmt.Errorf("qemu-img convert: %w: %s", err, bytes.TrimSpace(output))
 	}
-	return os.Chmod(x.staged(name), 0o600)
-}
-
-func (x *extraction) copyChunks(ctx context.Context, n int, raw *os.File) error {
-	d := &x.manifest.Disks[n]
-	group, running := errgroup.WithContext(ctx)
-	group.SetLimit(parallelChunks)
-	for _, c := range d.Chunks {
-		if running.Err() != nil {
-			break
-		}
-		group.Go(func() error {
-			data, err := x.source.Chunk(running, n, c)
-			if err != nil {
-				return err
-			}
-			if want := d.ChunkLength(c.Index); int64(len(data)) != want {
-				return fmt.Errorf("the backup is %w: chunk %d has %d bytes instead of %d", target.ErrDamaged, c.Index,
-					len(data), want)
-			}
-			if _, err := raw.WriteAt(data, c.Index*target.ChunkSize); err != nil {
-				return err
-			}
-			x.report(int64(len(data)), "")
-			return nil
-		})
-	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	return ctx.Err()
+	return errors.Join(os.Chmod(x.staged(name), 0o600), os.Remove(raw))
 }
 
 func (x *extraction) report(read int64, converting string) {

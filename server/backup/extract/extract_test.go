@@ -4,11 +4,15 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/sha256"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"libvirt.org/go/libvirtxml"
@@ -99,12 +103,7 @@ func TestWrite(t *testing.T) {
 	}
 	require.Equal(t, []string{"disk0.qcow2", "disk1.qcow2", "disk2.qcow2", "domain.xml", "manifest.json",
 		"uefi-variables.fd"}, names)
-	raw := filepath.Join(t.TempDir(), "raw")
-	output, err := exec.Command("qemu-img", "convert", "-f", "qcow2", "-O", "raw", paths[0], raw).CombinedOutput()
-	require.NoError(t, err, "%s", output)
-	got, err := os.ReadFile(raw)
-	require.NoError(t, err)
-	require.True(t, bytes.Equal(root, got))
+	requireContent(t, paths[0], root)
 	text, err := os.ReadFile(filepath.Join(dir, manifestFile))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"file": "disk2.qcow2"`)
@@ -122,36 +121,102 @@ func TestWrite(t *testing.T) {
 	paths, err = Write(t.Context(), from, m, Options{Dir: dir, TPM: true})
 	require.NoError(t, err)
 	require.Subset(t, paths, []string{filepath.Join(dir, tpmStateFile), filepath.Join(dir, tpmKeyFile)})
-	got, err = os.ReadFile(filepath.Join(dir, variablesFile))
+	got, err := os.ReadFile(filepath.Join(dir, variablesFile))
 	require.NoError(t, err)
 	require.Equal(t, "variables", string(got))
 }
 
-func TestFailureLeavesNoFile(t *testing.T) {
+func requireContent(t *testing.T, qcow2 string, want []byte) {
+	t.Helper()
+	raw := filepath.Join(t.TempDir(), "raw")
+	require.NoError(t, os.WriteFile(raw, want, 0o600))
+	output, err := exec.Command("qemu-img", "compare", "-f", "qcow2", "-F", "raw", qcow2, raw).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+}
+
+func TestFailureLeavesNoCompleteFile(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "qemu-img")
-	from, m, _ := stored(t, t.TempDir())
+	from, m, root := stored(t, t.TempDir())
 	dir := filepath.Join(t.TempDir(), "new")
-	for _, at := range []string{"", diskFile(1)} {
+	requireOnlyStaging := func() {
+		names, err := filepath.Glob(filepath.Join(dir, "*"))
+		require.NoError(t, err)
+		require.Equal(t, []string{filepath.Join(dir, stagingFolder)}, names)
+	}
+	for _, at := range []string{"", DiskFile(1)} {
 		ctx, cancel := context.WithCancel(t.Context())
 		_, err := Write(ctx, from, m, Options{Dir: dir, Progress: func(_, _ int64, converting string) {
 			if converting == at {
+				_, err := Write(t.Context(), from, m, Options{Dir: dir})
+				assert.ErrorContains(t, err, "another command writes to")
 				cancel()
 			}
 		}})
 		cancel()
 		require.ErrorIs(t, err, context.Canceled)
-		require.NoDirExists(t, dir)
+		requireOnlyStaging()
 	}
-	dir = t.TempDir()
 	for _, sum := range []target.Sum{{}, m.Disks[0].Chunks[1].Sum} { // missing, and too short
 		m.Disks[1].Chunks = []target.Chunk{{Sum: sum}}
 		_, err := Write(t.Context(), from, m, Options{Dir: dir})
 		require.ErrorIs(t, err, target.ErrDamaged)
-		entries, err := os.ReadDir(dir)
-		require.NoError(t, err)
-		require.Empty(t, entries)
+		requireOnlyStaging()
 	}
+	m.Disks[1].Chunks = []target.Chunk{{Index: 1}}
+	_, err := Write(t.Context(), from, m, Options{Dir: dir})
+	require.ErrorContains(t, err, "beyond its end")
+	m.Disks[1].Chunks = nil
+	paths, err := Write(t.Context(), from, m, Options{Dir: dir})
+	require.NoError(t, err)
+	requireContent(t, paths[0], root)
+	require.NoDirExists(t, filepath.Join(dir, stagingFolder))
+
+	own := filepath.Join(t.TempDir(), stagingFolder)
+	require.NoError(t, os.Mkdir(own, 0o700))
+	require.ErrorContains(t, Check(filepath.Dir(own)), "is not empty", "the user's folder would be deleted")
+}
+
+// changingDisk is the Source of one disk.
+type changingDisk struct {
+	data  []byte
+	reads atomic.Int64
+	end   error
+}
+
+func (d *changingDisk) Chunk(_ context.Context, _ int, c target.Chunk) ([]byte, error) {
+	d.reads.Add(1)
+	return d.data[c.Index*target.ChunkSize:][:target.ChunkSize], nil
+}
+
+func (d *changingDisk) Confirm(context.Context) error { return d.end }
+
+// set gives each chunk a first byte, and returns the manifest.
+func (d *changingDisk) set(firsts ...byte) *target.Manifest {
+	d.data = make([]byte, len(firsts)*target.ChunkSize)
+	disk := target.Disk{Size: int64(len(d.data)), Bus: "virtio"}
+	for i, first := range firsts {
+		chunk := d.data[i*target.ChunkSize:][:target.ChunkSize]
+		chunk[0] = first
+		if first != 0 {
+			disk.Chunks = append(disk.Chunks, target.Chunk{Index: int64(i), Sum: sha256.Sum256(chunk)})
+		}
+	}
+	d.reads.Store(0)
+	return &target.Manifest{Disks: []target.Disk{disk}}
+}
+
+func TestRepetitionReadsOnlyWhatDiffers(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img")
+	disk, o := &changingDisk{end: io.EOF}, Options{Dir: t.TempDir()}
+	_, err := WriteFrom(t.Context(), disk, disk.set(1, 2, 3, 0), o)
+	require.ErrorIs(t, err, io.EOF)
+	disk.end = nil
+	paths, err := WriteFrom(t.Context(), disk, disk.set(1, 9, 0, 0, 5), o)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, disk.reads.Load())
+	requireContent(t, paths[0], disk.data)
 }
 
 func TestDomain(t *testing.T) {

@@ -1,0 +1,24 @@
+// Package filelock keeps two processes from working in one directory.
+package filelock
+
+import (
+	"errors"
+	"os"
+)
+
+// ErrHeld means that another process has the lock.
+var ErrHeld = errors.New("another process has the lock")
+
+// Take creates a file if necessary, and locks it without waiting. The lock ends when the result is closed, or with
+// the process, however that ends.
+func Take(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := tryLock(f); err != nil {
+		_ = f.Close()
+		return nil, ErrHeld
+	}
+	return f, nil
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -49,33 +50,52 @@ func TestBackupOfARealGuest(t *testing.T) {
 	boot, address := r.bootID(), addressIn(r.s, residentName, "red")
 	own, _ := r.hosts()
 
-	// Each kill comes when a further part of the data is in the target.
+	// Each fault comes when a further part of the data is in the target.
 	chunks := func() int {
 		files, _ := filepath.Glob(filepath.Join(store, "instances", "*", "chunks", "*", "*"))
 		return len(files)
 	}
-	var id string
-	var before, after int
-	for _, kill := range []func(){own.restart, func() { killPlugin(t, own) }, r.servers[0].restart} {
-		r.shell.run("dd if=/dev/urandom of=/data/ballast bs=1M count=40 && sync")
+	begin := func() string {
 		stored := chunks()
-		before = r.counted("both")
-		id = r.line("backup create -detach -t {{.id}} " + residentName)
+		id := r.line("backup create -detach -t {{.id}} " + residentName)
 		eventually(t, 2*time.Minute, "the backup has begun", func() error {
-			if chunks() == stored {
+			if chunks() <= stored {
 				return fmt.Errorf("the target has %d chunks", stored)
 			}
 			return nil
 		})
-		kill()
+		return id
+	}
+	var id string
+	var before, after int
+	ids := func() []string { return strings.Fields(r.cli("backup", "list", "-t", "{{range .}}{{.id}} {{end}}")) }
+	// The running backup relies on chunks of the root disk that only these have named.
+	deleteOthers := func() {
+		others := slices.DeleteFunc(ids(), func(other string) bool { return other == id })
+		r.line("backup delete " + strings.Join(others, " "))
+	}
+	for _, fault := range []func(){own.restart, deleteOthers, func() { killPlugin(t, own) }, r.servers[0].restart} {
+		r.shell.run("dd if=/dev/urandom of=/data/ballast bs=1M count=40 && sync")
+		before = r.counted("both")
+		id = begin()
+		fault()
 		r.awaitCLI("available frozen 2", "{{.status}} {{.consistency}} {{.disks}}", "backup", "status", id)
 		after = r.counted("both")
 	}
-	require.Equal(t, boot, r.bootID(), "the guest was restarted")
 	digest := r.shell.run("md5sum </data/ballast")
-	r.shell.run("rm /data/ballast && sync")
 
+	r.shell.run("dd if=/dev/urandom of=/data/ballast bs=1M count=40 && sync")
+	lost := begin()
+	require.NoError(t, os.Rename(store, store+"-away"))
+	r.awaitCLI("failed", "{{.status}}", "backup", "status", lost)
+	r.counted("both")
+	require.NoError(t, os.Rename(store+"-away", store))
+	require.Equal(t, boot, r.bootID(), "the guest was restarted")
+
+	r.shell.run("dd if=/dev/urandom of=/data/ballast bs=1M count=200 && sync")
+	stopped := begin()
 	r.line("instance stop " + residentName)
+	r.awaitCLI("cancelled", "{{.status}}", "backup", "status", stopped)
 	r.line("backup restore -in-place " + id)
 	r.line("instance start " + residentName)
 	r.requireOneMoment(before, after)
@@ -84,7 +104,8 @@ func TestBackupOfARealGuest(t *testing.T) {
 	r.line("instance delete " + residentName)
 	r.os("volume delete data")
 	r.os("image delete guest")
-	r.line("backup restore -name " + residentName + " " + id)
+	r.line("backup restore -detach -name " + residentName + " " + id)
+	deleteOthers()
 	waitBooted(r.s, residentName, "")
 	require.Equal(t, address, addressIn(r.s, residentName, "red"))
 	r.shell = r.floatingIP(r.s, residentName, r.key)
@@ -92,7 +113,7 @@ func TestBackupOfARealGuest(t *testing.T) {
 	require.Equal(t, digest, r.shell.run("md5sum </data/ballast"))
 	require.Equal(t, "secret", r.os("volume show -f value -c type "+residentName+"-disk1"))
 
-	r.line("backup delete " + strings.Join(strings.Fields(r.cli("backup", "list", "-t", "{{range .}}{{.id}} {{end}}")), " "))
+	r.line("backup delete " + id)
 	require.Zero(t, chunks())
 	r.line("instance delete " + residentName)
 	r.os("volume delete " + residentName + "-disk1")

@@ -137,6 +137,9 @@ func TestPackageReachesNoOtherFile(t *testing.T) {
 		"extent":       `qemu-img create -f vmdk -o subformat=monolithicFlat shop/disk 8M`,
 		"parent": `qemu-img convert -O vmdk plain.raw base.vmdk
 			qemu-img create -f vmdk -F vmdk -b "$PWD/base.vmdk" shop/disk`,
+		"parent in a comment": `qemu-img convert -O vmdk plain.raw base.vmdk; cp base.vmdk shop/disk
+			end=$(dd if=shop/disk bs=512 skip=1 count=20 | tr -d '\0' | wc -c)
+			echo "# parentFileNameHint=\"$PWD/base.vmdk\"" | dd of=shop/disk bs=1 seek=$((512 + end)) conv=notrunc`,
 	} {
 		f.run("rm -f shop/disk; " + script + "; tar -cf shop.ova -C shop .")
 		for _, source := range []string{"shop.ova", "shop/shop.ovf"} {
@@ -145,6 +148,20 @@ func TestPackageReachesNoOtherFile(t *testing.T) {
 			require.NotContains(t, err.Error(), "qemu-nbd", "QEMU has opened the %s", name)
 		}
 	}
+}
+
+func TestMovedExportReadsItsOwnFiles(t *testing.T) {
+	f := newFolder(t)
+	f.write("old/plain.raw", strings.Repeat("a later export", 1<<20))
+	f.write("domain.xml", `<domain><name>a</name><memory>1</memory><os><type>hvm</type></os><devices>
+		<disk type='file'><source file='`+f.path("old/plain.raw")+`'/><target dev='vda'/></disk></devices></domain>`)
+	moved := f.requireContent(".", Options{})
+	other, err := f.read("domain.xml", Options{})
+	require.NoError(t, err)
+	require.NotEqual(t, other.Origin(), moved.Origin())
+	f.run("rm plain.raw; ln -s old/plain.raw")
+	_, err = f.read(".", Options{})
+	require.ErrorContains(t, err, "the directory lacks")
 }
 
 func TestUEFIVariables(t *testing.T) {

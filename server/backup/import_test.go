@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"net/netip"
@@ -100,6 +101,25 @@ func TestUnfinishedImportCannotStart(t *testing.T) {
 	require.ErrorIs(t, err, backups.ErrSessionEnded)
 }
 
+func TestImportContinuesOnlyWithItsOwnSource(t *testing.T) {
+	c := newSessionCloud(t)
+	first, err := c.importAs(alice, nil)
+	require.NoError(t, err)
+	second, err := c.importAs(alice, nil)
+	require.NoError(t, err)
+	require.Equal(t, []bool{false, true}, []bool{first.Busy, second.Busy})
+	c.endSession(structs.InstanceID(first.ID), "", "")
+	_, err = c.importAs(alice, func(_ *target.Manifest, r *api.ImportRequest) { r.Origin = "a twin" })
+	requireKind(t, structs.KindConflict, "other hardware, files or options", err)
+
+	var saved bytes.Buffer
+	c.core.Write(func(tx *state.Txn) { require.NoError(t, tx.Persist(&saved)) })
+	_, err = c.core.Restore(c.ctx, saved.Bytes())
+	require.NoError(t, err)
+	_, err = c.importAs(alice, nil)
+	requireKind(t, structs.KindConflict, "may have finished and been used", err)
+}
+
 func TestManifestGivesNoRights(t *testing.T) {
 	c := newSessionCloud(t)
 	for want, change := range map[string]func(*target.Manifest, *api.ImportRequest){
@@ -176,6 +196,8 @@ func TestWhoMayExport(t *testing.T) {
 		instances.PutInstance(tx, ins)
 	})
 	_, err = c.BeginExport(c.ctx, alice, id)
+	requireKind(t, structs.KindForbidden, "exports:decrypt", err)
+	_, err = c.PlanExport(c.ctx, alice, id)
 	requireKind(t, structs.KindForbidden, "exports:decrypt", err)
 	_, err = c.BeginExport(c.ctx, root, id)
 	require.NoError(t, err)

@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -153,6 +155,28 @@ func TestLostInstancesAndVolumesKeepTheirIDs(t *testing.T) {
 	c.must(nil)
 	require.Equal(t, volumes.Available, c.volume(spare).Status)
 	require.Equal(t, volumes.InUse, c.volume(structs.VolumeID(diskOf(saved))).Status)
+}
+
+func TestLostListsARestoreThatBrokeOff(t *testing.T) {
+	c := newCloud(t)
+	id := c.boot()
+	b := c.backUp(id, "data")
+	c.must(c.compute.Stop(c.ctx, alice, id))
+	_, _, err := c.restore(alice, b, api.BackupRestoreRequest{InPlace: true})
+	require.NoError(t, err)
+	c.endStep(id, "")
+	c.endStep(id, "the host is full")
+	require.Equal(t, map[string]string{string(id): api.LostRefused}, c.restoreLost(api.LostRestoreRequest{}))
+}
+
+func TestLostDoesNotSkipAnUnreadableManifest(t *testing.T) {
+	c := newCloud(t)
+	id := c.boot()
+	c.backUp(id, "data")
+	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "instances", string(id), "manifests", "newer"), nil, 0o600))
+	c.loseHost()
+	_, err := c.RestoreLost(c.ctx, root, &api.LostRestoreRequest{})
+	requireKind(t, structs.KindConflict, "move that file away", err)
 }
 
 func TestLostNeedsAFence(t *testing.T) {

@@ -115,9 +115,19 @@ func TestPruneAndBackupExcludeEachOther(t *testing.T) {
 	require.Nil(t, c.record(first))
 	require.Len(t, c.chunkFiles(), 2)
 
-	_, _, err = c.restore(alice, second, api.BackupRestoreRequest{Name: "copy"})
+	restored, _, err := c.restore(alice, second, api.BackupRestoreRequest{Name: "copy"})
 	require.NoError(t, err)
-	requireKind(t, structs.KindConflict, "being restored", c.Delete(c.ctx, alice, second, false))
+	for _, b := range c.records(id) {
+		if err := c.Delete(c.ctx, alice, b.ID, false); b.ID == second {
+			requireKind(t, structs.KindConflict, "being restored", err)
+		}
+	}
+	c.runTasks()
+	require.Len(t, c.records(id), 1)
+	req, sum := c.request(restored), sha256.Sum256(chunkOf("two"))
+	req.Sum = sum[:]
+	_, err = c.Chunk(c.ctx, backups.MethodGet, req)
+	require.NoError(t, err, "a deleted backup had the same chunk")
 }
 
 func TestFailedRunLeavesItsChunksToTheNext(t *testing.T) {

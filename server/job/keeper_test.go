@@ -133,6 +133,20 @@ func TestUsersHoldSlots(t *testing.T) {
 	})
 }
 
+func TestHalfRestoredInstanceIsNotReplaced(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		ins := c.instance(0).Copy()
+		ins.VM, ins.Power = instances.VMStopped, instances.PowerShutdown
+		ins.Incomplete = &instances.Restore{BackupID: "b"}
+		c.core.Write(func(tx *state.Txn) { instances.PutInstance(tx, ins) })
+		c.pass(time.Hour)
+		c.requireStates(jobs.SlotHeld)
+		require.Contains(t, c.slots()[0].Reason, "the restore of its backup has broken off")
+		require.Equal(t, ins.ID, c.instance(0).ID)
+	})
+}
+
 func TestSlotWithoutItsPortWaitsForAPerson(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.run(shopOf(1))

@@ -80,7 +80,7 @@ func (f *backupExtractFlags) run(ctx context.Context, s *session, args []string)
 		}})
 	line.Stop()
 	if err != nil {
-		s.noteResumable(args[1])
+		s.noteResumable(args[1], err)
 		return err
 	}
 	name, _ := m.Owner()

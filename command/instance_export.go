@@ -12,6 +12,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/server/backup/extract"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
@@ -54,7 +55,7 @@ func exportInstance(ctx context.Context, q *request, dryRun bool) error {
 	paths, err := r.write(ctx, q.args[1])
 	r.line.Stop()
 	if err != nil {
-		q.noteResumable(q.args[1])
+		q.noteResumable(q.args[1], err)
 		return r.giveUp(ctx, err)
 	}
 	m := &r.manifest
@@ -86,8 +87,8 @@ func printExportPlan(q *request, plan api.Export) error {
 }
 
 // noteResumable says what an export or extraction that has failed leaves in a directory.
-func (s *session) noteResumable(dir string) {
-	if extract.Resumable(dir) {
+func (s *session) noteResumable(dir string, failure error) {
+	if extract.Resumable(dir) && !errors.Is(failure, filelock.ErrHeld) {
 		s.notef("%s has a part of the data, not encrypted. Repeat the command to continue, or delete it.", dir)
 	}
 }

@@ -30,7 +30,7 @@ type backupBench struct {
 	pid             int // of the agent
 }
 
-func newBackupBench(b *testing.B) *backupBench {
+func newBackupBench(b *testing.B, settings string) *backupBench {
 	testtool.Need(b, "restic", "qemu-io", "virsh")
 	bin, err := binary()
 	require.NoError(b, err)
@@ -45,7 +45,7 @@ func newBackupBench(b *testing.B) *backupBench {
 	b.Cleanup(func() { c.run("../scripts/libvirtd/stop --guests " + dir + "/virt") })
 	socket := tail(c.run("../scripts/libvirtd/start "+dir+"/virt"), 1)
 	conf := fmt.Appendf(nil, "plugin \"libvirt\" {\n config {\n socket = %q\n instances_dir = %q\n"+
-		"virt_type = \"qemu\"\n }\n}\n", socket, dir+"/instances")
+		"virt_type = \"qemu\"\n }\n}\n%s", socket, dir+"/instances", settings)
 	require.NoError(b, os.WriteFile(dir+"/agent.hcl", conf, 0o600))
 	b.Cleanup(func() { removeMounts(dir + "/agent/client") })
 	c.pid = startS3Process(b, dir, c.command(bin+" agent -dev -driver libvirt -config agent.hcl -data-dir "+
@@ -130,7 +130,7 @@ func (c *backupBench) bytesIn(folder string) (total float64) {
 // random data. Both write to a directory of the same file system.
 func BenchmarkBackup(b *testing.B) {
 	const size = 4 << 30
-	c := newBackupBench(b)
+	c := newBackupBench(b, "")
 	disk := c.stoppedInstance("full", size>>30)
 	c.writeRandom(disk, 0, size)
 	restic := "restic -r " + c.dir + "/restic "
@@ -166,7 +166,8 @@ func BenchmarkBackup(b *testing.B) {
 // BenchmarkBackupMemory reports the most memory that the agent, which is host and server, has during a backup. Each
 // chunk of the disk has other data, but little of it.
 func BenchmarkBackupMemory(b *testing.B) {
-	c := newBackupBench(b)
+	// This is what a host has. By default a server lets 256 MiB of garbage pile up, whatever it does.
+	c := newBackupBench(b, "server {\n gc_percent = 100\n}\n")
 	for _, gib := range []int{4, 40} {
 		name := fmt.Sprint(gib, "GiB")
 		var commands strings.Builder

@@ -46,8 +46,10 @@ func TestImportOfARealGuest(t *testing.T) {
 	require.Equal(t, boot, r.bootID(), "the guest was restarted")
 	disks := []string{filepath.Join(dir, "disk0.qcow2"), filepath.Join(dir, "disk1.qcow2")}
 
+	address := addressIn(r.s, residentName, "red")
 	r.line("instance delete " + residentName)
-	require.NotContains(t, r.transfer("instance import -network default=red "+dir), "new MAC address")
+	require.NotContains(t, r.transfer("instance import "+dir), "new MAC address")
+	require.Equal(t, address, addressIn(r.s, residentName, "red"))
 	requireSameDisks(t, r.exported(residentName), disks...)
 	r.line("instance start " + residentName)
 	waitBooted(r.s, residentName, "")

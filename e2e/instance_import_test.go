@@ -151,7 +151,7 @@ func TestImportAndExport(t *testing.T) {
 	out := f.exported("web")
 	requireSameDisks(t, out, root, data)
 
-	require.Contains(t, f.transfer("instance import -name copy -network default=private "+out), "new MAC address")
+	require.Contains(t, f.transfer("instance import -name copy "+out), "new MAC address")
 	requireSameDisks(t, f.exported("copy"), root, data)
 	f.transfer("instance import -flavor small -interface private " + out + "/disk1.qcow2")
 	requireSameDisks(t, f.exported("disk1"), data)

@@ -39,6 +39,8 @@ func (m *Mover) Offer(ctx context.Context, spec *driver.InstanceSpec, names []st
 	select {
 	case m.offering <- struct{}{}:
 		defer func() { <-m.offering }()
+	case <-time.After(idleTime): // its command may be gone, and the waiting operation holds up backups
+		return structs.Errorf(structs.KindConflict, "its host serves another export: try again when that has ended")
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -2,10 +2,14 @@ package vmsource
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +21,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/kilonova-cloud/kilonova/server/backup/extract"
+	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
 
 // maxDescriptor limits the size of a descriptor in bytes.
@@ -115,9 +120,34 @@ func readExport(dir string) (*Machine, error) {
 		d.Name, d.path = path, path
 		d.archived = true
 	}
-	m.note("An export keeps no encryption, addresses, security groups, metadata or tags. -volume-type can name an " +
-		"encrypted type.")
-	return m, nil
+	return m, m.addManifest(filepath.Join(dir, extract.ManifestFile))
+}
+
+// addManifest adds what the manifest of an export has, and its domain cannot say.
+func (m *Machine) addManifest(path string) error {
+	text, err := readDescriptor(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var saved target.Manifest
+	if err := json.Unmarshal(text, &saved); err != nil {
+		return fmt.Errorf("its %s is invalid: %w", extract.ManifestFile, err)
+	}
+	m.Instance.Metadata, m.Instance.Tags = saved.Instance.Metadata, saved.Instance.Tags
+	for i, p := range m.Ports { // the domain has them all on one network
+		for _, old := range saved.Ports {
+			if strings.EqualFold(old.MAC, p.MAC) {
+				m.Ports[i] = old
+				m.Ports[i].NetworkName = cmp.Or(old.NetworkName, old.NetworkID)
+			}
+		}
+	}
+	if slices.ContainsFunc(saved.Disks, func(d target.Disk) bool { return d.Encrypted }) {
+		m.note("The instance had encrypted disks. -volume-type can name an encrypted type.")
+	}
+	return nil
 }
 
 func describeDisks(paths []string, format string) (*Machine, error) {

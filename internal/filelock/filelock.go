@@ -7,7 +7,7 @@ import (
 )
 
 // ErrHeld means that another process has the lock.
-var ErrHeld = errors.New("another process has the lock")
+var ErrHeld = errors.New("another process works there")
 
 // Take creates a file if necessary, and locks it without waiting. The lock ends when the result is closed, or with
 // the process, however that ends.
@@ -16,9 +16,13 @@ func Take(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := tryLock(f); err != nil {
-		_ = f.Close()
+	err = tryLock(f)
+	if err == nil {
+		return f, nil
+	}
+	_ = f.Close()
+	if errors.Is(err, errWouldWait) {
 		return nil, ErrHeld
 	}
-	return f, nil
+	return nil, &os.PathError{Op: "lock", Path: path, Err: err}
 }

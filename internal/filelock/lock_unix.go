@@ -7,6 +7,8 @@ import (
 	"syscall"
 )
 
+const errWouldWait = syscall.EWOULDBLOCK
+
 func tryLock(f *os.File) error {
 	return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 }

@@ -3,8 +3,10 @@
 package secretfile
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 func createTemp(dir, prefix string) (*os.File, error) { return os.CreateTemp(dir, prefix) }
@@ -18,6 +20,19 @@ func MakeDir(dir string) error {
 		return err
 	}
 	return makeAll(dir)
+}
+
+// CheckDir reports whether a directory is closed to other users. It fails if another user owns it, and with
+// fs.ErrNotExist. It changes nothing.
+func CheckDir(dir string) (closed bool, err error) {
+	info, err := os.Lstat(dir)
+	if err != nil {
+		return false, err
+	}
+	if int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		return false, fmt.Errorf("%s belongs to another user", dir)
+	}
+	return info.Mode().Perm()&0o077 == 0, nil
 }
 
 // Restrict makes an open regular file readable only by its owner.

@@ -128,18 +128,20 @@ func (s *Service) continueImport(ctx context.Context, caller policy.Caller, rd s
 		return nil, conflict("the cluster's state was restored, and import %s may have finished and been used since: "+
 			"delete that instance, or have an administrator reset its state to keep its disks", id)
 	}
-	if ins.OperationID == "" && ins.VM != instances.VMError {
-		// With IfIndex nothing begins if the import has finished meanwhile.
-		_, err = commands.OperationCreate.Propose(ctx, s.core, &instances.OperationCreateRequest{Now: s.now(),
+	busy := ins.OperationID != ""
+	if !busy && ins.VM != instances.VMError {
+		// With IfIndex nothing begins if the import has finished meanwhile, or another request was faster.
+		begun, err := commands.OperationCreate.Propose(ctx, s.core, &instances.OperationCreateRequest{Now: s.now(),
 			Operation: newOperation(caller, id, instances.OpImportDisks), Admin: caller.IsAdmin(),
 			IfIndex: ins.ModifyIndex})
-	}
-	if err != nil {
-		return nil, err
+		if err != nil {
+			return nil, err
+		}
+		busy = begun == ""
 	}
 	view, err := s.Import(ctx, caller, id, "")
 	if err == nil {
-		view.Busy = ins.OperationID != ""
+		view.Busy = busy
 	}
 	return view, err
 }

@@ -183,6 +183,8 @@ func TestWhoMayExport(t *testing.T) {
 		return err
 	}
 	require.NoError(t, read(alice))
+	_, err = c.PlanExport(c.ctx, alice, id)
+	requireKind(t, structs.KindConflict, "exportDisks", err)
 	demoted := alice
 	demoted.Roles = []string{"reader"}
 	requireKind(t, structs.KindNotFound, "no export", read(mallory))

@@ -67,6 +67,11 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		case r.brokeOff(ins):
 			all = append(all, conclude(itemOf(instanceSource(ins)), conflict("its restore has broken off: run `kilonova "+
 				"backup restore -in-place %s`, and start it", ins.Incomplete.BackupID)))
+		default:
+			if b := r.beforeBlankDisks(h, ins); b != nil {
+				all = append(all, conclude(itemOf(instanceSource(ins)), conflict("an evacuation has given it new local "+
+					"disks: stop it and run `kilonova backup restore -in-place %s`, or keep them with a new backup", b.ID)))
+			}
 		}
 	}
 	return all, ctx.Err()
@@ -114,6 +119,34 @@ func (r *rescue) brokeOff(ins *instances.Instance) bool {
 	}
 	b := backups.Get(r.rd, ins.Incomplete.BackupID)
 	return b != nil && b.SourceID == string(ins.ID)
+}
+
+// beforeBlankDisks returns the newest backup of an instance if an evacuation has replaced its local disks since, and
+// no restore has followed. The next run of a policy could expire that backup.
+func (r *rescue) beforeBlankDisks(h *instances.Host, ins *instances.Instance) *backups.Backup {
+	b := newest(backups.OfSource(r.rd, ins.ID))
+	if b == nil || ins.OperationID != "" || len(localDisks(r.rd, ins)) == 0 || inCeph(h, ins) {
+		return nil
+	}
+	for op := range instances.OperationsOfInstance(r.rd, ins.ID) { // newest first
+		switch {
+		case op.Status != instances.OpSucceeded:
+		case op.CreatedAt < b.CreatedAt, op.Args.Restore != nil:
+			return nil
+		case op.Kind == instances.OpEvacuate:
+			return b
+		}
+	}
+	return nil
+}
+
+// inCeph reports whether the local disks of an instance outlive its host.
+func inCeph(h *instances.Host, ins *instances.Instance) bool {
+	return len(h.PoolTraits()) > 0 && !ins.Encrypted()
+}
+
+func localDisks(rd state.Reader, ins *instances.Instance) []target.Disk {
+	return slices.DeleteFunc(disksOf(rd, ins), func(d target.Disk) bool { return d.Volume != nil })
 }
 
 func itemOf(of Source) api.LostRestore {
@@ -213,11 +246,11 @@ func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances
 	}
 	op := newOperation(r.caller, ins.ID, instances.OpEvacuate)
 	op.RequestID = "req-" + nomadlike.NewUUID() // it stands for this instance's operations
-	local := slices.DeleteFunc(disksOf(r.rd, ins), func(d target.Disk) bool { return d.Volume != nil })
+	local := localDisks(r.rd, ins)
 	switch {
 	case ins.Incomplete != nil:
 		item.Note = "it only moves, and stays off until its earlier restore or import is completed"
-	case len(local) > 0 && len(h.PoolTraits()) > 0 && !ins.Encrypted():
+	case len(local) > 0 && inCeph(h, ins):
 		// They may be newer than any backup, or gone with their pool. Only a person can tell.
 		err = conflict("its local disks are in Ceph: evacuate it if the pool has survived, or else %s", advice)
 	case m != nil:

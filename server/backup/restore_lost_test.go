@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -167,6 +169,29 @@ func TestLostListsARestoreThatBrokeOff(t *testing.T) {
 	c.endStep(id, "")
 	c.endStep(id, "the host is full")
 	require.Equal(t, map[string]string{string(id): api.LostRefused}, c.restoreLost(api.LostRestoreRequest{}))
+}
+
+func TestLostListsAnInstanceWithBlankDisks(t *testing.T) {
+	c := newCloud(t)
+	id := c.boot()
+	for a := range volumes.InstanceDisks(c.core.Stale(), id) {
+		c.must(c.compute.Attachments.DetachVolume(c.ctx, alice, c.instance(id), string(a.VolumeID)))
+	}
+	b := c.backUp(id, "data")
+	c.loseHost()
+	c.clock = c.clock.Add(time.Hour)
+	propose(c, commands.OperationCreate, &instances.OperationCreateRequest{Migration: "m", Admin: true, Now: c.now(),
+		Operation: newOperation(root, id, instances.OpEvacuate)})
+	c.must(nil)
+	require.Equal(t, api.LostRefused, c.restoreLost(api.LostRestoreRequest{})[string(id)])
+
+	c.clock = c.clock.Add(time.Hour)
+	c.must(c.compute.Stop(c.ctx, alice, id))
+	_, _, err := c.restore(alice, b, api.BackupRestoreRequest{InPlace: true})
+	require.NoError(t, err)
+	c.endStep(id, "")
+	c.endStep(id, "")
+	require.NotContains(t, c.restoreLost(api.LostRestoreRequest{}), string(id))
 }
 
 func TestLostDoesNotSkipAnUnreadableManifest(t *testing.T) {

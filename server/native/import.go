@@ -35,7 +35,8 @@ func (s *service) importRoutes() []httpapi.Route {
 var importSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["manifest"],
 	"properties": {"manifest": {"type": "object"}, "name": {"type": "string"}, "flavor_id": {"type": "string"},
 		"networks": {"type": "object", "additionalProperties": {"type": "string"}},
-		"volume_type": {"type": "string"}, "zone": {"type": "string"}, "dry_run": {"type": "boolean"}}}`)
+		"volume_type": {"type": "string"}, "zone": {"type": "string"}, "dry_run": {"type": "boolean"},
+		"origin": {"type": "string"}}}`)
 
 func (s *service) beginImport(r *httpapi.Request) (any, error) {
 	var req api.ImportRequest

@@ -93,7 +93,8 @@ func checkBackupWork(tx state.Reader, ins *instances.Instance, op *instances.Ope
 
 // CheckExport returns what the state of an instance, its host or its volumes has against an export.
 func CheckExport(r state.Reader, ins *instances.Instance, op *instances.Operation) error {
-	return cmp.Or(checkBackupWork(r, ins, op), checkReady(r, ins, operation.Of(op.Kind)))
+	t := operation.Of(op.Kind)
+	return cmp.Or(checkBackupWork(r, ins, op), checkReady(r, ins, t), notBusy(r, ins, t))
 }
 
 // restoreToNew makes the build of an instance restore a backup to its volumes, which are in the backup's order.

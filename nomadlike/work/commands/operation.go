@@ -175,7 +175,7 @@ func prepareTwo(tx *state.Txn, old *instances.Instance, t *operation.Table,
 
 // notBusy refuses to cut off what runs without a task that the table of states would see, e.g. the
 // confirmation of a resize.
-func notBusy(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {
+func notBusy(tx state.Reader, ins *instances.Instance, t *operation.Table) error {
 	running := instances.GetOperation(tx, ins.OperationID)
 	// what ends a migration finds that it no longer waits
 	if running == nil || running.Status.Final() || ins.Task != instances.TaskNone || t.Allow.AnyTask || t.Ends {

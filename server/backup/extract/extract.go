@@ -25,7 +25,7 @@ import (
 // Names of the files. None has text from the backup.
 const (
 	DomainFile    = "domain.xml"
-	manifestFile  = "manifest.json"
+	ManifestFile  = "manifest.json"
 	variablesFile = "uefi-variables.fd"
 	tpmStateFile  = "tpm-state"
 	tpmKeyFile    = "tpm-key"
@@ -147,7 +147,7 @@ func (x *extraction) stage(ctx context.Context) (names []string, err error) {
 	if x.TPM {
 		files[tpmStateFile], files[tpmKeyFile] = m.TPMState, m.TPMKey
 	}
-	if files[manifestFile], err = describe(m); err != nil {
+	if files[ManifestFile], err = describe(m); err != nil {
 		return nil, err
 	}
 	if m.Volume == nil {

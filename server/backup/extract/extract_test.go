@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
@@ -104,7 +106,7 @@ func TestWrite(t *testing.T) {
 	require.Equal(t, []string{"disk0.qcow2", "disk1.qcow2", "disk2.qcow2", "domain.xml", "manifest.json",
 		"uefi-variables.fd"}, names)
 	requireContent(t, paths[0], root)
-	text, err := os.ReadFile(filepath.Join(dir, manifestFile))
+	text, err := os.ReadFile(filepath.Join(dir, ManifestFile))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"file": "disk2.qcow2"`)
 	require.NotRegexp(t, "chunks|tpm_|uefi_", string(text))
@@ -149,7 +151,7 @@ func TestFailureLeavesNoCompleteFile(t *testing.T) {
 		_, err := Write(ctx, from, m, Options{Dir: dir, Progress: func(_, _ int64, converting string) {
 			if converting == at {
 				_, err := Write(t.Context(), from, m, Options{Dir: dir})
-				assert.ErrorContains(t, err, "another command writes to")
+				assert.ErrorIs(t, err, filelock.ErrHeld)
 				cancel()
 			}
 		}})
@@ -175,6 +177,15 @@ func TestFailureLeavesNoCompleteFile(t *testing.T) {
 	own := filepath.Join(t.TempDir(), stagingFolder)
 	require.NoError(t, os.Mkdir(own, 0o700))
 	require.ErrorContains(t, Check(filepath.Dir(own)), "is not empty", "the user's folder would be deleted")
+	require.NoError(t, os.WriteFile(filepath.Join(own, lockFile), nil, 0o600))
+	require.NoError(t, os.Chmod(own, 0o777))
+	_, err = Write(t.Context(), from, m, Options{Dir: filepath.Dir(own)})
+	require.ErrorContains(t, err, "open to other users")
+	if os.Geteuid() == 0 {
+		require.NoError(t, errors.Join(os.Chmod(own, 0o700), os.Chown(own, 65534, -1)))
+		_, err = Write(t.Context(), from, m, Options{Dir: filepath.Dir(own)})
+		require.ErrorContains(t, err, "belongs to another user")
+	}
 }
 
 // changingDisk is the Source of one disk.

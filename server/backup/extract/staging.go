@@ -6,12 +6,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/internal/filelock"
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
 
@@ -38,23 +40,41 @@ func Resumable(dir string) bool {
 
 // lockStaging creates the staging folder if necessary, and keeps a second extraction out of it.
 func lockStaging(dir string) (*os.File, error) {
+	staging := filepath.Join(dir, stagingFolder)
+	// In a folder of someone else, a link could lead the data anywhere.
+	closed, err := secretfile.CheckDir(staging)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		err = makeStaging(dir)
+	case err == nil && !closed:
+		err = fmt.Errorf("%s is open to other users (want to delete it, and begin anew)", staging)
+	}
+	if err != nil {
+		return nil, err
+	}
+	lock, err := filelock.Take(filepath.Join(staging, lockFile))
+	if err != nil {
+		return nil, fmt.Errorf("cannot write to %s: %w", dir, err)
+	}
+	return lock, nil
+}
+
+func makeStaging(dir string) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil { // libvirt gives the files to QEMU's user, who must reach them
-		return nil, err
+		return err
 	}
-	if err := os.MkdirAll(filepath.Join(dir, stagingFolder), 0o700); err != nil {
-		return nil, err
+	staging := filepath.Join(dir, stagingFolder)
+	if err := os.Mkdir(staging, 0o700); err != nil {
+		return err
 	}
-	lock, err := filelock.Take(filepath.Join(dir, stagingFolder, lockFile))
-	if errors.Is(err, filelock.ErrHeld) {
-		return nil, fmt.Errorf("another command writes to %s", dir)
-	}
-	return lock, err
+	return secretfile.MakeDir(staging) // Windows ignores the mode
 }
 
 // fill makes a sparse raw file equal to a disk. It trusts nothing that the file has, because that may be of another
 // moment or machine.
 func (x *extraction) fill(ctx context.Context, n int) (err error) {
 	d := &x.manifest.Disks[n]
+	_ = os.Remove(x.staged(DiskFile(n))) // that of an earlier call would only take room
 	raw, err := os.OpenFile(x.staged(rawFile(n)), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err

@@ -494,6 +494,8 @@ export interface Event {
 /** ExportRequest asks for the disks of an instance. */
 export interface ExportRequest {
   instance_id: string;
+  /** DryRun opens nothing. The answer has the status planned, and a manifest with the disks as the records have them. */
+  dry_run?: boolean;
 }
 
 /** Export is an opening of an instance's disks, as of one moment. */

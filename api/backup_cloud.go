@@ -11,6 +11,8 @@ type CloudRestoreRequest struct {
 	Target string `json:"target,omitempty"` // "" is any that the server has
 	// AllowDamaged accepts a backup in which the data of images or objects is damaged.
 	AllowDamaged bool `json:"allow_damaged,omitempty"`
+	// Replace accepts that the cluster has instances, volumes or buckets, and loses all changes since the backup.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // CloudRestore is the result of a restore of the cloud.

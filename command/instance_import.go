@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -119,6 +120,9 @@ func (c *instanceImport) run(ctx context.Context, q *request) error {
 func (c *instanceImport) read(ctx context.Context, q *request, line *lateProgress) (err error) {
 	place, inCloud := strings.CutPrefix(q.args[0], "openstack:")
 	onlyDisks := !inCloud && !vmsource.IsDescriptor(q.args[0])
+	if _, err := os.Stat(q.args[0]); onlyDisks && errors.Is(err, os.ErrNotExist) {
+		return err
+	}
 	switch {
 	case onlyDisks && c.flavor == "":
 		return usagef("%s is taken for a disk, which needs -flavor (want *.xml, *.conf, *.ova or *.ovf for a "+

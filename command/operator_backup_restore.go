@@ -27,13 +27,15 @@ func init() {
 			synopsis: "Bring back the state, images and objects from a backup target",
 			prose: "Has the server read the newest backup of the cloud in its targets. It first writes the data of " +
 				"images and objects that the servers lack, and then replaces the whole state, including users and " +
-				"passwords. All changes since the backup are lost. The cluster may be a new one; `kilonova backup " +
-				"restore -lost` then brings back instances and volumes. There is no confirmation. For administrators.",
+				"passwords. On new machines, `kilonova backup restore -lost` then brings back instances and " +
+				"volumes. A cluster that has instances, volumes or buckets needs -replace. For administrators.",
 			flags: func(set *flag.FlagSet) {
 				atFlag(set, &c.req.At.Time)
 				set.StringVar(&c.req.Target, "target", "", "Read only the target with this `NAME`")
 				set.BoolVar(&c.req.AllowDamaged, "allow-damaged", false,
 					"Restore it even if the data of some images or objects in it is damaged")
+				set.BoolVar(&c.req.Replace, "replace", false,
+					"Restore it even if the cluster is in use, which loses all changes since the backup")
 				restoreFlags(set, &c.options)
 			},
 		}
@@ -71,6 +73,7 @@ func (c *cloudRestore) run(ctx context.Context, s *session, _ []string) error {
 		s.notef("Warning: the backup lacks %s of images or objects. `kilonova operator lost-objects` lists the objects.",
 			count(r.Missing, "file"))
 	}
+	s.notef("Users and passwords are those of the backup: log in again.")
 	return s.print(r, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored the cloud of %s with %s, and wrote %s of images and objects.\n",
 			moment(r.CreatedAt.Time), count(r.Instances, "instance"), count(r.Files, "file"))

@@ -55,7 +55,7 @@ func TestInstanceBackups(t *testing.T) {
 
 	first := f.line("backup create -t {{.id}} web")
 	require.Regexp(t, first+` +instance +web .* available +4.0 MiB`, f.line("backup list web"))
-	f.refuseLine("backup restore -in-place "+first, "vm_state active")
+	f.refuseLine("backup restore -in-place "+first, "is running: stop it first")
 	f.line("backup restore -name copy " + first[:8])
 	f.awaitCLI("ACTIVE", "{{.status}}", "instance", "status", "copy")
 	second := f.line("backup create -t {{.id}} copy")

@@ -117,6 +117,9 @@ func TestCloudComesBackFromItsTarget(t *testing.T) {
 	_, _, err := c.restore(root, first.ID, api.BackupRestoreRequest{Name: "x"})
 	requireKind(t, structs.KindInvalid, "operator backup restore", err)
 
+	_, err = c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, acceptState)
+	requireKind(t, structs.KindConflict, "-replace", err)
+
 	fresh := cloudAt(t, target.Options{Name: "store", Dir: c.dir})
 	_, err = fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, func(*statefile.Info, []byte) error {
 		return context.Canceled
@@ -157,9 +160,9 @@ func TestCloudGoesOnWithoutLostAndDamagedFiles(t *testing.T) {
 
 	slices.SortFunc(before, func(a, b string) int { return int(sizeOf(t, a) - sizeOf(t, b)) })
 	require.NoError(t, os.WriteFile(before[2], []byte("rot"), 0o600)) // after the keys and the object: the image
-	_, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, acceptState)
+	_, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{Replace: true}, acceptState)
 	requireKind(t, structs.KindConflict, "-allow-damaged", err)
-	r, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{AllowDamaged: true}, acceptState)
+	r, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{Replace: true, AllowDamaged: true}, acceptState)
 	require.NoError(t, err)
 	require.Equal(t, 2, r.Missing)
 	c.requireObject(kept, []byte("kept"))

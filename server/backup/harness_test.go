@@ -138,6 +138,14 @@ func (c *cloud) boot(tags ...string) structs.InstanceID {
 	return created.IDs[0]
 }
 
+// restoreState saves the state, and restores it.
+func (c *cloud) restoreState() {
+	var saved bytes.Buffer
+	c.core.Write(func(tx *state.Txn) { require.NoError(c.t, tx.Persist(&saved)) })
+	_, err := c.core.Restore(c.ctx, saved.Bytes())
+	require.NoError(c.t, err)
+}
+
 func (c *cloud) instance(id structs.InstanceID) *instances.Instance {
 	return instances.GetInstance(c.core.Stale(), id)
 }

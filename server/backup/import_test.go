@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"net/netip"
@@ -112,10 +111,7 @@ func TestImportContinuesOnlyWithItsOwnSource(t *testing.T) {
 	_, err = c.importAs(alice, func(_ *target.Manifest, r *api.ImportRequest) { r.Origin = "a twin" })
 	requireKind(t, structs.KindConflict, "other hardware, files or options", err)
 
-	var saved bytes.Buffer
-	c.core.Write(func(tx *state.Txn) { require.NoError(t, tx.Persist(&saved)) })
-	_, err = c.core.Restore(c.ctx, saved.Bytes())
-	require.NoError(t, err)
+	c.restoreState()
 	_, err = c.importAs(alice, nil)
 	requireKind(t, structs.KindConflict, "may have finished and been used", err)
 }

@@ -4,13 +4,18 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	statefile "github.com/kilonova-cloud/kilonova/nomadlike/backup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
@@ -24,6 +29,11 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	folder, m, err := s.findCloud(ctx, req)
 	if err != nil {
 		return nil, err
+	}
+	if !req.Replace {
+		if err := s.requireUnused(ctx, m); err != nil {
+			return nil, err
+		}
 	}
 	snapshot, err := folder.ReadState(ctx, m)
 	if err != nil {
@@ -57,10 +67,30 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	// The replaced state may have removed data since it was found to be there.
 	if err := errors.Join(r.putBack(ctx), s.Scan(ctx)); err != nil {
 		return nil, structs.Errorf(structs.KindOf(err), "the state was restored, but its data and backups could not be "+
-			"checked: %v; log in with the restored password, and repeat the command", err)
+			"checked: %v; log in with the restored password, and repeat the command with -replace", err)
 	}
 	return &api.CloudRestore{BackupID: m.ID, CreatedAt: api.Time{Time: m.CreatedAt}, Index: index,
 		Instances: info.Instances, Files: r.written, Missing: len(r.damaged) + len(m.Cloud.Lost)}, nil
+}
+
+// requireUnused protects a cloud that works from a command that was meant for a new one.
+func (s *Service) requireUnused(ctx context.Context, m *target.Manifest) error {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if isEmpty(instances.AllInstances(rd)) && isEmpty(volumes.Volumes(rd)) && isEmpty(objects.Buckets(rd)) {
+		return nil
+	}
+	return conflict("this cloud has instances, volumes or buckets, and would lose all changes since %s: check that "+
+		"it is the right one, and give -replace", m.CreatedAt.Format(time.RFC3339))
+}
+
+func isEmpty[T any](all iter.Seq[T]) bool {
+	for range all {
+		return false
+	}
+	return true
 }
 
 func (s *Service) findCloud(ctx context.Context, req *api.CloudRestoreRequest) (*target.Folder, *target.Manifest,

@@ -62,7 +62,7 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		h := instances.GetHost(rd, ins.HostID)
 		switch {
 		case h == nil || !ins.Counts() || r.begun[string(ins.ID)]:
-		case h.Status == instances.HostDown:
+		case h.Status == instances.HostDown, instances.Unreported(rd, h.ID):
 			all = append(all, r.instance(ctx, h, ins))
 		case r.brokeOff(ins):
 			all = append(all, conclude(itemOf(instanceSource(ins)), conflict("its restore has broken off: run `kilonova "+
@@ -235,7 +235,10 @@ func (r *rescue) awaitedVolumes(ins *instances.Instance) (awaited bool, _ error)
 func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances.Instance) api.LostRestore {
 	item := itemOf(instanceSource(ins))
 	if !commands.HostIsGone(r.rd, h.ID) {
-		return conclude(item, conflict("its host is not fenced: if that is lost, run `kilonova host fence %s`", h.Name))
+		return conclude(item, conflict("its host is not fenced: if that is lost, %s", fenceAdvice(h)))
+	}
+	if other := instances.AwaitedHost(r.rd); other != nil && ins.FromBackup(r.rd) {
+		return conclude(item, conflict("another host may have a newer guest of it: if that is lost, %s", fenceAdvice(other)))
 	}
 	if ins.OperationID != "" {
 		return conclude(item, conflict("it has an operation: repeat the command when that has ended"))
@@ -269,6 +272,10 @@ func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances
 	}
 	item.RequestID = op.RequestID
 	return conclude(item, r.evacuate(ctx, ins, op))
+}
+
+func fenceAdvice(h *instances.Host) string {
+	return "wait until it is down, make sure that it is off, and run `kilonova host fence -confirm-off " + h.Name + "`"
 }
 
 // localRestore returns the restore of the local disks and the firmware of an instance. Its volumes are left out:

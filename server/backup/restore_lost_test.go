@@ -204,6 +204,17 @@ func TestLostDoesNotSkipAnUnreadableManifest(t *testing.T) {
 	requireKind(t, structs.KindConflict, "move that file away", err)
 }
 
+func TestLostWaitsForAllHostsOfARestoredState(t *testing.T) {
+	c := newCloud(t)
+	id := c.boot()
+	c.backUp(id, "data")
+	c.core.AddHost("other")
+	c.restoreState()
+	require.Equal(t, api.LostRefused, c.restoreLost(api.LostRestoreRequest{})[string(id)], "its host is not down yet")
+	c.loseHost()
+	require.Equal(t, api.LostRefused, c.restoreLost(api.LostRestoreRequest{DryRun: true})[string(id)])
+}
+
 func TestLostNeedsAFence(t *testing.T) {
 	c := newCloud(t)
 	id := c.boot()

@@ -98,7 +98,7 @@ func Find(ctx context.Context, t *target.Target, id string) (*target.Manifest, e
 	switch len(found) {
 	case 0:
 		return nil, structs.Errorf(structs.KindNotFound, "the backup target %q has no backup whose id begins with %q "+
-			"(-list shows the ids)", t.Name(), id)
+			"(want one of an instance or volume; -list shows the ids)", t.Name(), id)
 	case 1:
 		return found[0].manifest(ctx, t)
 	}

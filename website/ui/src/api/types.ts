@@ -218,6 +218,8 @@ export interface CloudRestoreRequest {
   target?: string;
   /** AllowDamaged accepts a backup in which the data of images or objects is damaged. */
   allow_damaged?: boolean;
+  /** Replace accepts that the cluster has instances, volumes or buckets, and loses all changes since the backup. */
+  replace?: boolean;
 }
 
 /** CloudRestore is the result of a restore of the cloud. */

@@ -168,6 +168,7 @@ func BenchmarkBackup(b *testing.B) {
 func BenchmarkBackupMemory(b *testing.B) {
 	// This is what a host has. By default a server lets 256 MiB of garbage pile up, whatever it does.
 	c := newBackupBench(b, "server {\n gc_percent = 100\n}\n")
+	b.ReportMetric(c.peakMiB(), "MiB/before")
 	for _, gib := range []int{4, 40} {
 		name := fmt.Sprint(gib, "GiB")
 		var commands strings.Builder
@@ -177,10 +178,14 @@ func BenchmarkBackupMemory(b *testing.B) {
 		c.write(c.stoppedInstance(name, gib), commands.String())
 		require.NoError(b, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", c.pid), []byte("5"), 0)) // resets the peak
 		c.cli("backup create " + name)
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pid))
-		require.NoError(b, err)
-		kib, err := strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]), 64)
-		require.NoError(b, err)
-		b.ReportMetric(kib/1024, "MiB/"+name)
+		b.ReportMetric(c.peakMiB(), "MiB/"+name)
 	}
+}
+
+func (c *backupBench) peakMiB() float64 {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pid))
+	require.NoError(c.b, err)
+	kib, err := strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]), 64)
+	require.NoError(c.b, err)
+	return kib / 1024
 }

@@ -70,7 +70,8 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		default:
 			if b := r.beforeBlankDisks(h, ins); b != nil {
 				all = append(all, conclude(itemOf(instanceSource(ins)), conflict("an evacuation has given it new local "+
-					"disks: stop it and run `kilonova backup restore -in-place %s`, or keep them with a new backup", b.ID)))
+					"disks: stop it and run `kilonova backup restore -in-place %s`, or keep them with a new backup",
+					b.ID)))
 			}
 		}
 	}
@@ -238,7 +239,8 @@ func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances
 		return conclude(item, conflict("its host is not fenced: if that is lost, %s", fenceAdvice(h)))
 	}
 	if other := instances.AwaitedHost(r.rd); other != nil && ins.FromBackup(r.rd) {
-		return conclude(item, conflict("another host may have a newer guest of it: if that is lost, %s", fenceAdvice(other)))
+		return conclude(item, conflict("another host may have a newer guest of it: if that is lost, %s",
+			fenceAdvice(other)))
 	}
 	if ins.OperationID != "" {
 		return conclude(item, conflict("it has an operation: repeat the command when that has ended"))

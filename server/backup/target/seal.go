@@ -47,11 +47,14 @@ func maxSealed(plain int64) int64 { return plain + plain/64 + 1024 }
 // buffers holds buffers that fit a sealed chunk.
 var buffers = sync.Pool{New: func() any { return new(make([]byte, 0, maxSealed(ChunkSize))) }}
 
+// window is how far the encoder looks back. It keeps twice as much, and at its fastest finds little further away.
+const window = 512 << 10
+
 // The options of the codecs are constant and valid. With a concurrency of 1 they start no
 // goroutines, so a pool may drop them without Close.
 var encoders = sync.Pool{New: func() any {
 	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-		zstd.WithEncoderCRC(false), zstd.WithWindowSize(ChunkSize))
+		zstd.WithEncoderCRC(false), zstd.WithWindowSize(window))
 	return e
 }}
 

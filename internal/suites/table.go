@@ -78,7 +78,9 @@ var table = []suite{
 			"scripts/deps/services e2e/testdata",
 		setup: []string{build, "scripts/deps/install services"},
 		steps: []step{
-			{name: "e2e", command: e2e, tests: "^Test(With|LikeKeystone|Terraform|VolumesInSharedStores|VolumeJobs)"},
+			// With more at once, Ceph answers so slowly that its store counts as down.
+			{name: "e2e", command: e2e + "-parallel 3",
+				tests: "^Test(With|LikeKeystone|Terraform|VolumesInSharedStores|VolumeJobs)"},
 			{name: "packages", command: "make --no-print-directory race-services"},
 		},
 	},

@@ -85,6 +85,9 @@ func TestPurgeLeavesNoRow(t *testing.T) {
 	for i := range 22 { // more runs than a job keeps, so that only the keys of the first are left
 		c.do("alice", "PUT /v1/jobs/empty/dispatch", fmt.Sprintf(`{"idempotency_key": "%d"}`, i))
 	}
+	c.do("alice", "instance run -flavor own -image $image -network none saved", "")
+	c.do("alice", "backup create saved", "")
+	c.do("alice", "backup policy set -cron @yearly -keep last=1 nightly", "")
 	c.do("alice", "secret put db", "a password")
 	c.do("alice", "job run -", `job "logged" {
 		type = "batch"

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -79,6 +80,14 @@ func TestBackupOfARealGuest(t *testing.T) {
 		before = r.counted("both")
 		id = begin()
 		fault()
+		// The first run alone takes over two minutes, for the noise of the encrypted volume.
+		eventually(t, 10*time.Minute, "the backup has ended", func() error {
+			status, err := r.tryCLI("backup", "status", "-t", "{{.status}}", id)
+			if status == "creating" {
+				return errors.New("it runs")
+			}
+			return err
+		})
 		r.awaitCLI("available frozen 2", "{{.status}} {{.consistency}} {{.disks}}", "backup", "status", id)
 		after = r.counted("both")
 	}

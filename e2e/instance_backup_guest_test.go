@@ -51,7 +51,7 @@ func TestBackupOfARealGuest(t *testing.T) {
 	boot, address := r.bootID(), addressIn(r.s, residentName, "red")
 	own, _ := r.hosts()
 
-	// Each fault comes when a further part of the data is in the target.
+	// begin returns when a new backup has stored a chunk, so that a fault hits it in the middle.
 	chunks := func() int {
 		files, _ := filepath.Glob(filepath.Join(store, "instances", "*", "chunks", "*", "*"))
 		return len(files)
@@ -80,7 +80,7 @@ func TestBackupOfARealGuest(t *testing.T) {
 		before = r.counted("both")
 		id = begin()
 		fault()
-		// The first run alone takes over two minutes, for the noise of the encrypted volume.
+		// The first backup takes minutes: unwritten parts of an encrypted volume read as random data, and are sent.
 		eventually(t, 10*time.Minute, "the backup has ended", func() error {
 			status, err := r.tryCLI("backup", "status", "-t", "{{.status}}", id)
 			if status == "creating" {

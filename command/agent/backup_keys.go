@@ -50,7 +50,7 @@ func RestoreKeys(c *config.Config, keys map[string][]byte) (report []string, err
 		if _, err := os.Stat(path); err == nil {
 			report = append(report, "Kept: "+path+" exists already.")
 			if kept, err := os.ReadFile(path); err == nil && !bytes.Equal(kept, keys[name]) {
-				report = append(report, "Warning: it differs from the saved one. Move it away and repeat the command to get that.")
+				report = append(report, "Warning: it differs from the saved one. On a new server, move it away and repeat this.")
 			}
 			continue
 		}

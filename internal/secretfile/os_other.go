@@ -22,8 +22,8 @@ func MakeDir(dir string) error {
 	return makeAll(dir)
 }
 
-// CheckDir reports whether a directory is closed to other users. It fails if another user owns it, and with
-// fs.ErrNotExist. It changes nothing.
+// CheckDir reports whether a directory is closed to other users. It changes nothing. It returns an error if another
+// user owns the directory, and fs.ErrNotExist if that is missing.
 func CheckDir(dir string) (closed bool, err error) {
 	info, err := os.Lstat(dir)
 	if err != nil {

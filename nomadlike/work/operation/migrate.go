@@ -158,7 +158,7 @@ var migrateTables = []Table{
 		Then: restoreIfAsked,
 		// As in Nova: the instance's host is down, and no other host runs it. An automatic
 		// evacuation leaves the instance as it is, so that it starts again when its host returns.
-		// So does one with a backup, which a job would otherwise replace before the next try.
+		// So does an evacuation that restores a backup: a job would replace a broken instance before the next try.
 		Breaks: func(op *instances.Operation, _ instances.Outcome) bool {
 			return !op.Args.Automatic && op.Args.Restore == nil
 		},

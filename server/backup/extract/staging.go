@@ -28,7 +28,7 @@ const (
 
 func rawFile(n int) string { return fmt.Sprintf("disk%d.raw", n) }
 
-// Resumable reports whether a directory has the data of a call of Write that has broken off.
+// Resumable reports whether a directory has the partial data of an interrupted Write.
 func Resumable(dir string) bool {
 	folder, err := os.Lstat(filepath.Join(dir, stagingFolder))
 	if err != nil || !folder.IsDir() {

@@ -110,7 +110,8 @@ var AttachmentCreate = register(323, "volume-attachment-create",
 				return nil, structs.Errorf(structs.KindInvalid, "Invalid attaching mode 'rw' for volume %s.", v.ID)
 			}
 		}
-		if a.Disk, a.CreatedAt = nil, r.Now; a.Status == AttachmentAttached {
+		a.Disk, a.External = nil, false // an external attachment always has a Disk
+		if a.CreatedAt = r.Now; a.Status == AttachmentAttached {
 			a.AttachedAt = r.Now
 		}
 		attachmentTable.Put(tx, a)

@@ -83,11 +83,13 @@ func TestAttachmentsAreBounded(t *testing.T) {
 	attach := func(i int) error {
 		return fsmtest.Propose(r, volumes.AttachmentCreate, &volumes.AttachRequest{Attachment: volumes.Attachment{
 			ID: structs.AttachmentID(fmt.Sprint(i)), VolumeID: "v", Status: volumes.AttachmentAttached,
-			Disk: &volumes.Disk{Hosts: []structs.HostID{"a"}}}})
+			Disk: &volumes.Disk{Hosts: []structs.HostID{"a"}}, External: true}})
 	}
 	for i := range 256 {
 		require.NoError(t, attach(i))
 	}
+	connect := volumes.ExternalConnectRequest{ID: "0"}
+	require.Equal(t, structs.KindForbidden, structs.KindOf(connect.Check(r.read())))
 	require.ErrorContains(t, attach(256), "limit")
 	require.Empty(t, volumes.GetVolume(r.read(), "v").Hosts, "a record gave a host access to the data")
 	require.Empty(t, commit(r, volumes.AttachmentDelete, &volumes.DetachRequest{Action: volumeV, Force: true}))

@@ -236,6 +236,9 @@ var ExternalReserve = registerExternal(370, "external-disk-reserve", func(tx *st
 	r *ExternalReserveRequest) error {
 	for i := range r.Disks {
 		d := &r.Disks[i]
+		if GetAttachment(tx, d.ID) != nil {
+			return structs.Errorf(structs.KindConflict, "Attachment %s exists already.", d.ID)
+		}
 		old := externalTable.First(tx, "instance", string(d.InstanceID), string(d.VolumeID))
 		if old != nil && d.VolumeID != "" {
 			if old.State != ExternalReleased || old.Delete || old.Swap != nil {
@@ -337,8 +340,11 @@ type ExternalReportRequest struct {
 // ReportExternal applies a report.
 func ReportExternal(tx *state.Txn, r *ExternalReportRequest) error {
 	d := &r.Disk
-	if old := GetExternalDisk(tx, d.ID); old == nil || old.ModifyIndex != r.IfIndex {
+	switch old := GetExternalDisk(tx, d.ID); {
+	case old == nil || old.ModifyIndex != r.IfIndex:
 		return structs.Errorf(structs.KindConflict, "external disk %s has changed", d.ID)
+	case old.State == ExternalUsed && d.State != ExternalUsed:
+		return structs.Errorf(structs.KindInvalid, "an instance has external disk %s: a report cannot release it", d.ID)
 	}
 	switch {
 	case d.State != ExternalReleased || !d.Settled:
@@ -349,7 +355,8 @@ func ReportExternal(tx *state.Txn, r *ExternalReportRequest) error {
 		return nil
 	}
 	externalTable.Put(tx, d)
-	if a := GetAttachment(tx, d.ID); a != nil && a.Disk.Pending.Swaps() && d.Swap == nil { // the service has ended it
+	a := GetAttachment(tx, d.ID)
+	if a != nil && a.External && a.Disk.Pending.Swaps() && d.Swap == nil { // the service has ended it
 		CompleteDisk(tx, a, r.Now)
 	}
 	return nil

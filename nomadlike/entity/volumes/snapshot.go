@@ -125,6 +125,7 @@ func CreateSnapshot(tx *state.Txn, r *SnapshotCreateRequest) (*Snapshot, error) 
 	if r.InUse {
 		allowed = append(allowed, InUse)
 	}
+	s.GroupSnapshotID = "" // only addGroupSnapshot makes the parts of one
 	v.addSnapshot(s, Job{Kind: JobSnapshot, RequestID: r.RequestID}, r.Now)
 	if err := cmp.Or(v.Require("take a snapshot", allowed...), checkQuota(tx, s.ProjectID, s.charge())); err != nil {
 		return nil, err

@@ -97,6 +97,7 @@ func TestSlotThatReturnsAfterADeploymentGetsItsVersion(t *testing.T) {
 		c.run(spec)
 		require.Equal(t, jobs.DeploymentSuccessful, c.deployment().Status)
 		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 2))
+		c.pass(time.Second) // for one turn the slot is available with its old version
 		c.wait()
 		c.requireDeployed(2, 2)
 	})

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"net/url"
 )
 
@@ -76,6 +77,29 @@ type FailoverInstance struct {
 	Reason       string `json:"reason,omitempty"`
 	NeedsFencing bool   `json:"needs_fencing"` // an evacuation needs proof that the host is off
 	LosesDisks   bool   `json:"loses_disks"`   // it has a local root disk or ephemeral disks
+
+	Restart Restart `json:"restart"`
+}
+
+// Restart says whether the cluster would start an instance on another host if its own were lost.
+type Restart struct {
+	Restarts bool   `json:"restarts"`
+	Reason   string `json:"reason,omitempty"` // why it would not
+	// NeedsOperator says that it waits until someone has fenced the host, which has no automatic fence agent.
+	NeedsOperator bool `json:"needs_operator,omitempty"`
+	LosesDisks    bool `json:"loses_disks,omitempty"` // it would get new local disks
+}
+
+// InstanceRestart simulates the loss of an instance's host.
+func (c *Client) InstanceRestart(ctx context.Context, id string) (r Restart, err error) {
+	err = c.get(ctx, "/v1/instances/"+url.PathEscape(id)+"/failover", nil, &r)
+	return r, err
+}
+
+// SetOnPartition sets what the guest of an instance does when its host's lease ends: "keep" or "stop".
+func (c *Client) SetOnPartition(ctx context.Context, id, policy string) error {
+	body, _ := json.Marshal(map[string]string{"on_partition": policy}) // strings cannot fail
+	return c.putInstance(ctx, id, "on-partition", body)
 }
 
 // Failover simulates the loss of each host, or of each zone if by is "zone". It is for administrators, and

@@ -28,14 +28,17 @@ type Config struct {
 	Token   TokenFunc    // nil sends no token, which only Health, Bootstrap and ResetPassword accept
 	HTTP    *http.Client // nil: http.DefaultClient. Without a CheckRedirect, redirect.Check applies
 	Region  string       // of a federation, to which the agent forwards the requests; "" is its own
+	// Addresses are those of further servers of the cluster. See Servers.Transport for when they are used.
+	Addresses []string
 }
 
-// Client talks to one agent. It is safe for concurrent use.
+// Client talks to one agent at a time. It is safe for concurrent use.
 type Client struct {
-	base   *url.URL
-	token  TokenFunc
-	http   *http.Client
-	region string
+	base    *url.URL // of the first server
+	servers *Servers
+	token   TokenFunc
+	http    *http.Client
+	region  string
 	// jobsOf is the project that requests about a job name, or "".
 	jobsOf string
 	// passphrase is set in the copy of the client that sends one request about a snapshot.
@@ -44,20 +47,27 @@ type Client struct {
 
 // New returns a client. It sends no request.
 func New(c Config) (*Client, error) {
-	base, err := url.Parse(c.Address)
-	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return nil, fmt.Errorf("invalid agent address %q (want, for example, http://127.0.0.1:4746)", c.Address)
+	addresses := c.Addresses
+	if c.Address != "" || len(addresses) == 0 {
+		addresses = append([]string{c.Address}, addresses...)
 	}
-	client := &Client{base: &url.URL{Scheme: base.Scheme, Host: base.Host}, token: c.Token, http: c.HTTP,
-		region: c.Region}
+	servers, err := NewServers(addresses...)
+	if err != nil {
+		return nil, err
+	}
+	client := &Client{base: servers.all[0], servers: servers, token: c.Token, http: c.HTTP, region: c.Region}
 	if client.http == nil {
 		client.http = http.DefaultClient
+	}
+	if len(servers.all) > 1 {
+		client.http = new(*client.http)
+		client.http.Transport = servers.Transport(client.http.Transport)
 	}
 	return client, nil
 }
 
-// Address returns scheme://host:port of the agent.
-func (c *Client) Address() string { return c.base.String() }
+// Address returns scheme://host:port of the agent that the next request goes to.
+func (c *Client) Address() string { return c.servers.Current() }
 
 // In returns a client whose requests the agent forwards to a region of its federation.
 func (c *Client) In(region string) *Client {
@@ -234,7 +244,7 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	}
 	response, err := Retry(request, sender.Do)
 	if err != nil {
-		return nil, explain(c.base, err)
+		return nil, explain(c.servers, err)
 	}
 	if response.StatusCode >= 300 {
 		defer func() { _ = response.Body.Close() }()
@@ -244,10 +254,10 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 }
 
 // explain adds the agent's address to an error of the connection.
-func explain(base *url.URL, err error) error {
+func explain(at *Servers, err error) error {
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) && !errors.Is(err, context.Canceled) {
-		return fmt.Errorf("cannot reach an agent at %s: %w", base, wrapped.Err)
+		return fmt.Errorf("cannot reach an agent at %s: %w", at, wrapped.Err)
 	}
 	return err
 }

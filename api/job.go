@@ -35,6 +35,7 @@ type Job struct {
 	Status     string         `json:"status,omitempty"`
 	Slots      map[string]int `json:"slots,omitzero"` // how many are in each state, without those of finished runs
 	Groups     []JobGroup     `json:"groups,omitzero"`
+	Balancers  []JobBalancer  `json:"balancers,omitempty"`
 	Deployment *Deployment    `json:"deployment,omitempty"` // of its version
 	// Run is the run that a submission has started, or else the newest one.
 	Run        *Run `json:"run,omitempty"`
@@ -57,6 +58,21 @@ type JobGroup struct {
 	FlavorID  string `json:"flavor_id"`
 	Image     string `json:"image"`
 	ImageID   string `json:"image_id"`
+	// DNSName stands for its slots, on the networks of the project.
+	DNSName string `json:"dns_name,omitempty"`
+}
+
+// JobBalancer is a port at which a group is served.
+type JobBalancer struct {
+	Name            string `json:"name"`
+	Group           string `json:"group"`
+	ID              string `json:"id"` // of the load balancer
+	Protocol        string `json:"protocol"`
+	Address         string `json:"address"` // with the port
+	FloatingAddress string `json:"floating_address,omitempty"`
+	Status          string `json:"status"`  // online, degraded, error or offline
+	Serving         int    `json:"serving"` // how many slots get its connections
+	Reason          string `json:"reason,omitempty"`
 }
 
 // Slot is the place of one instance in a group. Events have only the fields up to ExitCode.

@@ -49,6 +49,8 @@ type GroupPlan struct {
 	// Losses names what slots would lose beyond what the changes of the file say, such as a volume that a user
 	// has attached.
 	Losses []string `json:"losses,omitempty"`
+	// Gains names the balancers and their floating IPs that would be created.
+	Gains []string `json:"gains,omitempty"`
 }
 
 // PlanJob says what RunJob would do, and changes nothing. Mistakes in the spec are an *InvalidError.

@@ -62,6 +62,7 @@ type GroupSpec struct {
 	Affinities  []AffinitySpec    `json:"affinities,omitempty" hcl:"affinity,block"`
 	Spreads     []SpreadSpec      `json:"spreads,omitempty" hcl:"spread,block"`
 	Checks      []CheckSpec       `json:"checks,omitempty" hcl:"check,block"`
+	Balancers   []BalancerSpec    `json:"balancers,omitempty" hcl:"balancer,block"`
 	Budget      *BudgetSpec       `json:"budget,omitempty" hcl:"budget,block"`
 	Update      *UpdateSpec       `json:"update,omitempty" hcl:"update,block"`
 	Repair      *RepairSpec       `json:"repair,omitempty" hcl:"repair,block"`
@@ -132,6 +133,16 @@ type AffinitySpec struct {
 type SpreadSpec struct {
 	Attribute string `json:"attribute" hcl:"attribute,label"`
 	Max       int    `json:"max,omitempty" hcl:"max,optional"`
+}
+
+// BalancerSpec is a port at which a load balancer serves the available slots of a group.
+type BalancerSpec struct {
+	Name       string `json:"name" hcl:"name,label"`
+	Port       int    `json:"port" hcl:"port,optional"`
+	To         int    `json:"to,omitempty" hcl:"to,optional"`                   // the port of the slots; 0 is Port
+	Protocol   string `json:"protocol,omitempty" hcl:"protocol,optional"`       // tcp, http or https
+	FloatingIP string `json:"floating_ip,omitempty" hcl:"floating_ip,optional"` // an external network
+	Drain      string `json:"drain,omitempty" hcl:"drain,optional"`
 }
 
 // CheckSpec is a test that a guest must pass to be available.

@@ -60,6 +60,8 @@ type Config struct {
 	Outputs string
 	// VeNCrypt, if set, is required of VNC consoles on TCP ports. See console.Dialer.
 	VeNCrypt func() (*tls.Config, error)
+	// TrustPeers is runner.Config.TrustPeers.
+	TrustPeers func(context.Context)
 	// SecretKey decrypts the passwords in operations.
 	SecretKey nomadlike.SecretKey
 	// OpenImage opens an image in the local cache, so that other hosts can read it. It returns

@@ -100,12 +100,15 @@ func newHost(c *Client, cfg HostConfig) *Host {
 	return h
 }
 
+// ID returns the id of the host.
+func (h *Host) ID() structs.HostID { return h.cfg.ID }
+
 // setDriver sets the driver. It must be called once, before Start.
 func (h *Host) setDriver(d driver.Driver) {
 	cfg := runner.Config{Driver: d, Images: h.c.cfg.Images, MaxBuilds: h.cfg.MaxBuilds, Admit: h.admit,
-		AwaitDriver: h.awaitDriver,
-		Logger:      h.c.logger.With("host", h.cfg.Name),
-		Report:      h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
+		AwaitDriver: h.awaitDriver, TrustPeers: h.c.cfg.TrustPeers,
+		Logger: h.c.logger.With("host", h.cfg.Name),
+		Report: h.report, Sync: h.observe, Missing: h.wantReconcile, Upload: h.upload, Scratch: h.c.cfg.Scratch,
 		HardwareNotes: h.hardwareNotes(),
 		Fetch:         h.c.fetchDisks, Connect: h.connect, Disconnect: h.disconnect, SecretKey: h.c.cfg.SecretKey,
 		Volumes: guestVolumes{h.volumes, h}, ReportSoon: h.reportSoon, InterfacesFile: h.interfacesFile}

@@ -16,6 +16,7 @@ import (
 func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.HostPower", rpc.ServerOnly, c.hostPower)
 	rpc.Handle(c.cfg.RPC, "Client.HostMaintenance", rpc.ServerOnly, c.hostMaintenance)
+	rpc.Handle(c.cfg.RPC, "Client.StopList", rpc.ServerOnly, c.confirmStopList)
 	rpc.Handle(c.cfg.RPC, "Client.HostUptime", rpc.ServerOnly, new(uptime).serve)
 	rpc.Handle(c.cfg.RPC, "Client.Profile", rpc.ServerOnly, profile.Take)
 	rpc.Handle(c.cfg.RPC, "Client.CacheImage", rpc.ServerOnly, c.cacheImage)

@@ -324,3 +324,20 @@ func (l *hostLease) hasGuests() bool {
 	defer l.mu.Unlock()
 	return len(l.armed) > 0 || len(l.stop.Instances) > 0
 }
+
+// confirmStopList serves Client.StopList.
+func (c *Client) confirmStopList(ctx context.Context, req *instances.StopListRequest) (*structs.Ack, error) {
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
+	}
+	h.lease.setList(&req.List)
+	if !listed(h.lease.stopList(), req.InstanceID) {
+		return nil, structs.Errorf(structs.KindUnavailable, "the host has no lease, or a newer stop list")
+	}
+	// As before a step, the driver must have the list.
+	if _, err := h.admit(ctx, req.InstanceID, "", h.lease.currentTerm()); err != nil {
+		return nil, runner.Translate(err)
+	}
+	return &structs.Ack{}, nil
+}

@@ -172,6 +172,14 @@ func (c *Client) portWiring(_ context.Context, req *networks.PortWiringRequest) 
 		return &networks.PortWiring{Simulated: true}, nil
 	}
 	p, known := h.network.Status(req.PortID)
+	if p.Balancer != nil {
+		traffic, err := h.network.BalancerTraffic(req.PortID)
+		if err != nil {
+			p.Failed = cmp.Or(p.Failed, err.Error())
+		}
+		return &networks.PortWiring{Known: true, Generation: p.Generation, Device: p.Device, Bridge: p.Bridge,
+			MTU: p.MTU, Failed: cmp.Or(p.Failed, p.Balancer.Failure), Incomplete: p.Incomplete, Listeners: traffic}, nil
+	}
 	return &networks.PortWiring{Known: known, Generation: p.Generation, Device: p.Device, Bridge: p.Bridge, MTU: p.MTU,
 		Failed: p.Failed, Incomplete: p.Incomplete, Detached: known && h.network.Detached(req.PortID)}, nil
 }

@@ -18,7 +18,8 @@ type SimulatedNetwork struct {
 }
 
 // watchSimulatedNetworks receives the networks of the host from the server at addr, and answers the checks
-// of their ports. It reports subports as connected, which no operation does, and with HostConfig.Simulated all ports.
+// of their ports. It reports subports and balancers as connected, which no operation does, and with
+// HostConfig.Simulated all ports.
 func (h *Host) watchSimulatedNetworks(ctx context.Context, addr string, epoch uint64) error {
 	st, err := h.c.cfg.Pool.OpenStream(ctx, addr, "Network.Watch")
 	if err != nil {
@@ -69,15 +70,18 @@ func (o *ownPorts) change() *networks.HostViewChange {
 	return c
 }
 
-func connectedPorts(c *networks.HostViewChange, onlySubports bool) (reports []networks.PortReport) {
+func connectedPorts(c *networks.HostViewChange, notOfOperations bool) (reports []networks.PortReport) {
 	add := func(ports []networks.HostPort) {
 		for i := range ports {
-			if onlySubports && ports[i].Parent == nil {
+			if notOfOperations && ports[i].Parent == nil && ports[i].Balancer == nil {
 				continue
 			}
 			r := networks.PortReport{PortID: ports[i].ID, Generation: ports[i].Generation, Status: networks.PortActive}
 			if ports[i].AdminDown {
 				r.Status = networks.PortDown
+			}
+			if b := ports[i].Balancer; b != nil {
+				r.Balancer = &networks.BalancerReport{Revision: b.Revision}
 			}
 			reports = append(reports, r)
 		}

@@ -30,7 +30,7 @@ func init() {
 			complete: complete.PredictSet("GET", "POST", "PUT", "PATCH", "DELETE", "HEAD"),
 			prose: "Logs in, sends one request to the agent, and prints the body of the response. The exit code is 1 " +
 				"for a status of 400 or more. PATH begins with /compute, /identity, /image, /network, /volume, " +
-				"/placement or /v1.\n\n" +
+				"/load-balancer, /placement or /v1.\n\n" +
 				"    kilonova api GET /compute/v2.1/os-hypervisors -microversion 2.88\n" +
 				"    kilonova api POST /compute/v2.1/os-aggregates -body aggregate.json",
 		}

@@ -177,7 +177,11 @@ func (c *cloudSettings) add(file string, cloud yaml.Node) error {
 					node = region["name"]
 				}
 			}
-			if key = strings.ReplaceAll(key, "-", "_"); node.Tag != "!!null" && c.values[key] == "" {
+			key = strings.ReplaceAll(key, "-", "_")
+			for i := 0; key == "kilonova_addresses" && i < len(node.Content); i++ { // a list in place of a text
+				node.Value += "," + node.Content[i].Value
+			}
+			if node.Tag != "!!null" && c.values[key] == "" {
 				c.values[key] = node.Value
 			}
 		}

@@ -535,6 +535,7 @@ func TestMessagesOfEveryService(t *testing.T) {
 		`{"error": {"code": 400, "title": "t", "message": "m"}}`:            "m",
 		`{"code": 400, "title": "t", "message": "m"}`:                       "m",
 		`{"code": "400 t", "title": "t", "message": "m<br /><br />\n\n\n"}`: "m",
+		`{"faultcode": "Client", "faultstring": "m", "debuginfo": null}`:    "m",
 		`<html>`: "", `{}`: "", `[]`: "",
 	} {
 		require.Equal(t, want, messageIn([]byte(body)))

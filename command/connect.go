@@ -42,11 +42,14 @@ type generalFlags struct {
 	stale    bool
 	debug    bool
 	log      *session // gets the lines of -debug
+	// servers is set by useServers if the user has named several.
+	servers *api.Servers
 }
 
 func (g *generalFlags) register(set *flag.FlagSet) {
 	set.StringVar(&g.address, "address", "", "`URL` of any server's HTTP API, for example "+defaultAddress+
-		". Default: $KILONOVA_ADDR, else the host of the cloud's auth URL, or with a Keystone that of its Compute API")
+		", or several with commas between them. Default: $KILONOVA_ADDR, else the cloud's kilonova_addresses, else "+
+		"the host of its auth URL, or with a Keystone that of its Compute API")
 	set.Func("cloud", "`NAME` of the cloud in clouds.yaml with the address and credentials. "+
 		"Default: $OS_CLOUD, else $OS_AUTH_URL and the other OS_ variables, else the cloud of kilonova init",
 		func(name string) error {
@@ -137,8 +140,27 @@ func (g *generalFlags) machineSettings() (*cloudSettings, error) {
 	return readCloud(agent.AdminCloud, machineClouds)
 }
 
-// explicitAddress returns the agent's address from the flag or the environment, or "".
-func (g *generalFlags) explicitAddress() string { return cmp.Or(g.address, os.Getenv("KILONOVA_ADDR")) }
+// explicitAddress returns the address of the agent that the user has named, or "". Of several, the one in use.
+func (g *generalFlags) explicitAddress() string {
+	if g.servers != nil {
+		return g.servers.Current()
+	}
+	return cmp.Or(g.address, os.Getenv("KILONOVA_ADDR"))
+}
+
+// useServers reads the addresses of the flag, the environment or a cloud, unless that is done.
+func (g *generalFlags) useServers(c *cloudSettings) error {
+	named := cmp.Or(g.explicitAddress(), c.get("kilonova_addresses"))
+	if g.servers != nil || (named == g.explicitAddress() && !strings.Contains(named, ",")) {
+		return nil
+	}
+	servers, err := api.NewServers(strings.Fields(strings.ReplaceAll(named, ",", " "))...)
+	if err != nil {
+		return usagef("%v", err)
+	}
+	g.servers = servers
+	return nil
+}
 
 // connection is a logged-in session with a cluster.
 type connection struct {
@@ -167,6 +189,9 @@ type refusedLogin struct{ error }
 
 func (g *generalFlags) connect(ctx context.Context, l *login) (*connection, error) {
 	configured := l.auth.IdentityEndpoint
+	if err := g.useServers(&l.settings); err != nil {
+		return nil, err
+	}
 	if err := l.redirect(g.explicitAddress()); err != nil {
 		return nil, err
 	}
@@ -206,8 +231,8 @@ func (g *generalFlags) loginAdvice(l *login, err error) string {
 		return "\n`systemctl status kilonova` and `journalctl -u kilonova` show why the agent of this machine is down."
 	case l.machine && gophercloud.ResponseCodeIs(err, http.StatusUnauthorized):
 		return "\nThe user and the password are those in " + machineClouds + "."
-	case errors.As(err, new(*net.OpError)):
-		return "\nIf this server is down, name another one with -address or $KILONOVA_ADDR."
+	case errors.As(err, new(*net.OpError)) && g.servers == nil:
+		return "\nIf this server is down, name another one with -address or $KILONOVA_ADDR. Both take several."
 	case gophercloud.ResponseCodeIs(err, http.StatusServiceUnavailable) && !g.stale:
 		return "\nWithout a leader, `kilonova operator raft list-peers` and lists with -stale still work."
 	}
@@ -270,13 +295,16 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 // callers send a secret of the server at the address.
 func (s *session) anonymous(ctx context.Context) (*api.Client, error) {
 	c := &cloudSettings{origin: fromEnvironment}
-	address, err := s.general.explicitAddress(), error(nil)
-	if address == "" { // else a named cloud need not exist yet
+	var err error
+	if s.general.explicitAddress() == "" { // else a named cloud need not exist yet
 		if c, err = s.general.settings(); err != nil {
 			return nil, err
 		}
-		address = cmp.Or(c.get("auth_url"), defaultAddress)
 	}
+	if err := s.general.useServers(c); err != nil {
+		return nil, err
+	}
+	address := cmp.Or(s.general.explicitAddress(), c.get("auth_url"), defaultAddress)
 	if _, err := parseAddress(address); err != nil {
 		return nil, err
 	}
@@ -306,6 +334,9 @@ func (g *generalFlags) httpClient(config *tls.Config) http.Client {
 	client := http.Client{Transport: transport, CheckRedirect: redirect.Check}
 	if g.log != nil {
 		client.Transport = debugTransport{client.Transport, g.log}
+	}
+	if g.servers != nil {
+		client.Transport = g.servers.Transport(client.Transport)
 	}
 	if g.stale {
 		client.Transport = staleTransport{client.Transport}
@@ -375,6 +406,9 @@ func messageIn(body []byte) string {
 		return "this user needs a second factor: log in with OS_TOKEN or an application credential"
 	}
 	var text string
+	if json.Unmarshal(top["faultstring"], &text) == nil && text != "" { // the Load Balancer API
+		return text
+	}
 	if json.Unmarshal(top["message"], &text) == nil && text != "" {
 		text, _, _ = strings.Cut(text, "<br />") // the Image API appends HTML
 		return text

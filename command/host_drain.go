@@ -23,7 +23,8 @@ func init() {
 			agent: true, output: true, min: 1, max: -1, flags: c.flags, run: c.run,
 			prose: "Disables hosts, and has the cluster move their instances to other hosts. Running guests move " +
 				"live. If that is not possible, they are shut down, moved and started again, unless -no-restart " +
-				"is given. The drain confirms all cold migrations from the hosts, but no resizes. The command " +
+				"is given. Load balancers move first, and their connections end. " +
+				"The drain confirms all cold migrations from the hosts, but no resizes. The command " +
 				"lists the instances that stay with the reason, and exits with 0 only if the hosts are empty and " +
 				"no guest needs a volume on them. An interrupt ends only the waiting. Run the command again to " +
 				"follow the drain, with new options. For administrators.",

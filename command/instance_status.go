@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,8 +15,8 @@ func init() {
 		return &definition{
 			name: "instance status", usage: "[options] ID|NAME", synopsis: "Show an instance", agent: true,
 			output: true, min: 1, max: 1, run: runInstanceStatus,
-			prose: "Shows an instance, its current operation, and the result of its latest placement: how many " +
-				"hosts each filter rejected.",
+			prose: "Shows an instance, its current operation, whether it comes back after the loss of its host, and " +
+				"the result of its latest placement: how many hosts each filter rejected.",
 		}
 	})
 }
@@ -24,6 +25,7 @@ func init() {
 type instanceStatus struct {
 	instanceView
 	OnPartition string                `json:"on_partition"`
+	Restart     *api.Restart          `json:"restart,omitempty"`
 	Operation   *api.Operation        `json:"operation"`
 	Explanation *api.Explanation      `json:"explanation"`
 	Hardware    *api.InstanceHardware `json:"hardware,omitempty"`
@@ -48,7 +50,11 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	status := instanceStatus{viewInstance(server), native.OnPartition, native.Operation, native.Explanation,
+	var restart *api.Restart
+	if r, err := connection.native.InstanceRestart(ctx, server.ID); err == nil { // the server may be older, or busy
+		restart = &r
+	}
+	status := instanceStatus{viewInstance(server), native.OnPartition, restart, native.Operation, native.Explanation,
 		native.Hardware, native.DeviceProperties, native.Job}
 	status.PowerReason, status.Region = native.PowerReason, connection.regionOf(compute, server.Links)
 	return s.print(status, func(w io.Writer) { status.write(w, connection.namesOfDisks(ctx, &status.instanceView)) })
@@ -82,6 +88,7 @@ func instanceNames(ctx context.Context, client *api.Client) func(id string) stri
 
 func (i *instanceStatus) write(w io.Writer, names map[string]string) {
 	details(w, slices.Concat(i.details(names), [][2]string{{"Partition", i.OnPartition}},
+		pick(i.Restart == nil, nil, [][2]string{{"Failover", restartText(cmp.Or(i.Restart, &api.Restart{}))}}),
 		pick(i.Job == "", nil, [][2]string{{"Job", i.Job}}),
 		pick(len(i.Devices) == 0, nil, [][2]string{{"Properties", cellText(i.Devices)}}),
 		instanceHardwareLines(i.Hardware)))
@@ -95,4 +102,13 @@ func (i *instanceStatus) write(w io.Writer, names map[string]string) {
 			_, _ = fmt.Fprintf(w, "  %s rejected %d\n", r.Filter, r.Count)
 		}
 	}
+}
+
+// restartText says whether an instance comes back after the loss of its host.
+func restartText(r *api.Restart) string {
+	if !r.Restarts {
+		return "no: " + r.Reason
+	}
+	return pick(r.NeedsOperator, "once an operator has fenced its host", "by itself") +
+		pick(r.LosesDisks, ", with new local disks", "")
 }

@@ -28,7 +28,7 @@ func init() {
 	})
 	register(func() *definition {
 		c := &instanceUpdate{metadata: keyValues{}, properties: keyValues{}}
-		d := instanceChange{verb: "update", synopsis: "Change security groups, metadata, tags and hardware",
+		d := instanceChange{verb: "update", synopsis: "Change security groups, metadata, tags and more",
 			flags: c.flags, ask: c.ask,
 			prose: "Changes the security groups, the metadata and the tags of instances, also of running " +
 				"ones. Each option may be given several times. Administrators can also change the machine type " +
@@ -36,7 +36,7 @@ func init() {
 				"start.\n\n" +
 				"    kilonova instance update -add-security-group web -meta tier=front one two"}.command()
 		d.check = func() error {
-			return usageIf(len(c.metadata)+len(c.properties)+
+			return usageIf(len(c.metadata)+len(c.properties)+len(c.onPartition)+
 				len(slices.Concat(c.join, c.leave, c.unset, c.tag, c.untag, c.refresh)) == 0,
 				"nothing to change (want one of the options)")
 		}
@@ -47,6 +47,7 @@ func init() {
 type instanceUpdate struct {
 	join, leave, unset, tag, untag, refresh texts
 	metadata, properties                    keyValues
+	onPartition                             string
 }
 
 func (c *instanceUpdate) flags(set *flag.FlagSet) {
@@ -56,6 +57,11 @@ func (c *instanceUpdate) flags(set *flag.FlagSet) {
 	set.Var(&c.unset, "remove-meta", "Remove the metadata with this `KEY`")
 	set.Var(&c.tag, "tag", "Add a `TAG`")
 	set.Var(&c.untag, "remove-tag", "Remove a `TAG`")
+	set.Func("on-partition", "Set the `POLICY` for the end of the host's lease: keep or stop. With stop the guest "+
+		"is rebuilt on another host, and loses its local disks", func(policy string) error {
+		c.onPartition = policy
+		return usageIf(!isOneOf(policy, "keep|stop"), "want keep or stop")
+	})
 	set.Func("machine-type", "Set the machine `TYPE`, such as q35 or pc-q35-7.2", func(name string) error {
 		c.properties["hw_machine_type"] = name
 		return nil
@@ -65,6 +71,11 @@ func (c *instanceUpdate) flags(set *flag.FlagSet) {
 }
 
 func (c *instanceUpdate) ask(ctx context.Context, q *request, i record) (err error) {
+	if c.onPartition != "" {
+		if err := q.connection.native.SetOnPartition(ctx, i.text("id"), c.onPartition); err != nil {
+			return err
+		}
+	}
 	if len(c.properties) > 0 {
 		if err := q.connection.native.ChangeImageProperties(ctx, i.text("id"), c.properties); err != nil {
 			return err

@@ -83,6 +83,9 @@ func writeJobPlan(w io.Writer, p *api.JobPlan) {
 		if g.Drifted > 0 {
 			say("~ %s  %s drifted", g.Name, count(g.Drifted, "slot"))
 		}
+		for _, gain := range g.Gains {
+			say("+ %s  %s", g.Name, gain)
+		}
 		for _, loss := range g.Losses {
 			say("- %s  %s", g.Name, loss)
 		}

@@ -17,7 +17,8 @@ func init() {
 		return &definition{
 			name: "job status", usage: "[options] [JOB]", synopsis: "Show a job and its slots", agent: true,
 			output: true, anyJob: true, max: 1, run: runJobStatus,
-			prose: "Shows the groups of a job, and each slot with its state, its addresses, and the reason if it is " +
+			prose: "Shows the groups of a job with the addresses of their balancers, and " +
+				"each slot with its state, its addresses, and the reason if it is " +
 				"not available. The instance of a slot has the slot's name. Without a name it lists the jobs. " +
 				regionsProse,
 		}
@@ -87,18 +88,23 @@ func (v jobStatus) write(w io.Writer) {
 		about = append(about, [2]string{"Warning", warning})
 	}
 	details(w, about)
-	groups := [][]string{{"Group", "Count", "Extra", "Available", "Flavor", "Image"}}
+	groups := [][]string{{"Group", "Count", "Extra", "Available", "Flavor", "Image", "DNS name"}}
+	balancers := [][]string{{"Balancer", "Group", "Address", "Inside", "Serving", "Status"}}
 	for _, g := range j.Groups {
 		groups = append(groups, []string{g.Name, fmt.Sprint(g.Count), number(g.Extra), fmt.Sprint(g.Available),
-			g.Flavor,
-			g.Image})
+			g.Flavor, g.Image, g.DNSName})
+	}
+	for _, b := range j.Balancers {
+		balancers = append(balancers, []string{b.Name, b.Group, cmp.Or(b.FloatingAddress, b.Address), b.Address,
+			fmt.Sprint(b.Serving), b.Status + pick(b.Reason == "", "", ": "+b.Reason)})
 	}
 	slots := [][]string{{"Slot", "Version", "State", "Address", "Reason"}}
 	for _, x := range v.Slots {
 		slots = append(slots, []string{x.Name, number(int(x.Version)), slotState(x.Run > 0, x.State),
 			joined(slices.Concat(x.Addresses, x.FloatingIPs)), slotReason(&x)})
 	}
-	for _, rows := range [][][]string{groups, slots} {
+	tables := pick(len(balancers) > 1, [][][]string{groups, balancers, slots}, [][][]string{groups, slots})
+	for _, rows := range tables {
 		_, _ = fmt.Fprintln(w)
 		table(w, rows)
 	}

@@ -29,7 +29,8 @@ type jobStop struct {
 
 func (c *jobStop) flags(set *flag.FlagSet) {
 	c.follower.flags(set)
-	set.BoolVar(&c.options.Purge, "purge", false, "Also delete the ports, the floating IPs and the job itself")
+	set.BoolVar(&c.options.Purge, "purge", false,
+		"Also delete the ports, floating IPs and balancers, and the job itself")
 	set.BoolVar(&c.options.Volumes, "volumes", false, "With -purge, also delete the volumes of the slots")
 }
 

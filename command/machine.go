@@ -34,6 +34,8 @@ func (f *machineFlags) register(set *flag.FlagSet) {
 	set.StringVar(&f.Zone, "zone", "", "`NAME` of the availability zone of this host")
 	set.StringVar(&f.Bridge, "bridge", "", "Existing `BRIDGE` of this machine that leads to the network public; on "+
 		"Windows a virtual switch")
+	set.BoolVar(&f.Migrates, "live-migration", true,
+		"Set up the certificates for live migration with libvirt")
 	f.registerConsent(set)
 }
 
@@ -114,6 +116,9 @@ func (f *machineFlags) agreeWith(c *config.Config) error {
 		if value := c.Client.Network.BridgeMappings[physical]; value != bridge {
 			return conflict("bridge-mapping", "client.network.bridge_mappings."+physical, value)
 		}
+	}
+	if dir := c.Client.MigrationPKIDir; f.given("live-migration") && f.Migrates != (dir != "") {
+		return conflict("live-migration", "client.migration_pki_dir", dir)
 	}
 	for _, s := range []struct{ flag, setting, value string }{
 		{"name", "name", c.Name}, {"bind", "bind_addr", c.BindAddr}, {"region", "region", c.Region},

@@ -18,6 +18,9 @@ func init() {
 				if err != nil {
 					return err
 				}
+				if err := s.general.useServers(&cloudSettings{}); err != nil { // an openrc file has only the first
+					return err
+				}
 				if err := l.redirect(s.general.explicitAddress()); err != nil {
 					return err
 				}

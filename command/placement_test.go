@@ -58,7 +58,7 @@ func TestPlacementCapacityAndFailover(t *testing.T) {
 	require.Contains(t, refused(t, "placement capacity -zone none"), "No host is in")
 	require.Contains(t, refused(t, "placement capacity -project none"), "0 projects")
 
-	require.Regexp(t, `\nh1 +1 +0 +0 +0 +1 +1\nh2 +0 `, do(t, "placement failover"))
+	require.Regexp(t, `\nh1 +1 +0 +0 +0 +1 +1 +0\nh2 +0 `, do(t, "placement failover"))
 	fails(t, "no host is left", "placement", "failover", "-by", "zone")
 	do(t, "host disable h2")
 	require.Regexp(t, `one +no_room +ComputeFilter +h2: host is disabled`, fails(t, "", "placement", "failover").out)

@@ -30,7 +30,8 @@ func projectDelete() *definition {
 	c := &projectDeletion{}
 	return projectResource.command(definition{name: "delete", usage: "[options] ID|NAME...",
 		synopsis: "Delete projects", min: 1, max: -1, flags: c.flags,
-		prose: "Deletes projects in all regions with their jobs, certificates, routers and floating IPs, and the " +
+		prose: "Deletes projects in all regions with their jobs, certificates, load balancers, routers and " +
+			"floating IPs, and the " +
 			"networks and security groups that no instance uses; for administrators. It prints what goes and what " +
 			"stays. It refuses if the project has instances, volumes or objects in any region, or if a region does " +
 			"not answer. There is no confirmation.\n\n" +

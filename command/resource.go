@@ -188,7 +188,7 @@ func (q *request) await(ctx context.Context, r *resource, in *service, id, doing
 	for {
 		item, err := r.get(ctx, in, id)
 		if err == nil || gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
-			p.Say("%s: %s", doing, cmp.Or(item.text("status"), "gone"))
+			p.Say("%s: %s", doing, cmp.Or(item.text("status"), item.text("provisioning_status"), "gone"))
 			if finished, err := done(item); finished || err != nil {
 				if err != nil && (r == volumeResource || r == snapshotResource) {
 					err = q.withVolumeMessage(ctx, cmp.Or(item.text("volume_id"), id), err)

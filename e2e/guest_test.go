@@ -124,8 +124,8 @@ func TestStockClientRealGuest(t *testing.T) {
 	for _, c := range catalog {
 		types = append(types, c.Type)
 	}
-	require.ElementsMatch(t, []string{"block-storage", "compute", "identity", "image", "network", "placement",
-		"volumev3"}, types)
+	require.ElementsMatch(t, []string{"block-storage", "compute", "identity", "image", "load-balancer", "network",
+		"placement", "volumev3"}, types)
 
 	var image struct{ ID, Status string }
 	s.json(&image, "image", "create", "--disk-format", "qcow2", "--container-format", "bare", "--file", guestImage(t),

@@ -193,6 +193,7 @@ func (a *agent) cleanup() {
 	a.stop()
 	a.killPlugins()
 	a.killDaemons()
+	a.killBalancers()
 	if a.t.Failed() && a.out != nil { // it may never have started
 		a.t.Logf("---- output of %s\n%s", a.name, tail(a.out.String(), 60))
 	}

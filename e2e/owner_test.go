@@ -151,7 +151,7 @@ func (c *ownerCloud) checkUses() {
 		"image&id=$image":      "instance job-version launch-template",
 		"flavor&id=own":        "instance job-version launch-template",
 		"keypair&id=mine":      "instance launch-template",
-		"network&id=$network":  "instance job-version port router vpn",
+		"network&id=$network":  "instance job-version load-balancer port router vpn",
 		"network&id=$public":   "floating-ip router",
 		"port&id=$port":        "trunk",
 		"volume&id=$volume":    "instance volume-snapshot",

@@ -66,6 +66,9 @@ type Core interface {
 	// does not answer.
 	HostPower(ctx context.Context, id structs.HostID, action string) error
 	HostMaintenance(ctx context.Context, id structs.HostID, on bool) error
+	// ConfirmStop has the host of an instance on its stop list confirm that it follows the list. It returns the
+	// ModifyIndex of the instance's claim, or 0 without one.
+	ConfirmStop(ctx context.Context, ins *instances.Instance) (uint64, error)
 	// HostProfile returns a profile of the agent that runs a host.
 	HostProfile(ctx context.Context, host structs.HostID, req *profile.Request) (*profile.Profile, error)
 	// HostUptime returns what the program uptime prints on a host.

@@ -52,6 +52,7 @@ func EventConfig() event.Config {
 			{Table: "ports", Keys: eventKeys},
 			{Table: "floating_ips", Keys: eventKeys},
 			{Table: "routers", Keys: eventKeys},
+			{Table: "balancers", Keys: eventKeys},
 			{Table: "security_groups", Keys: eventKeys},
 			{Table: "external-devices", Keys: eventKeys},
 			{Table: "images", Keys: eventKeys},

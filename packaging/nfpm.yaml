@@ -52,9 +52,9 @@ scripts:
 overrides:
   deb:
     depends: [systemd, kmod, ca-certificates]
-    recommends: [libvirt-daemon-system, qemu-system-x86, qemu-utils, ovmf]
+    recommends: [libvirt-daemon-system, qemu-system-x86, qemu-utils, ovmf, haproxy]
     suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools, ceph-common]
   rpm:
     depends: [systemd, kmod, ca-certificates]
-    recommends: [libvirt-daemon-kvm, qemu-img, edk2-ovmf, kernel-modules-extra]
+    recommends: [libvirt-daemon-kvm, qemu-img, edk2-ovmf, kernel-modules-extra, haproxy]
     suggests: [swtpm-tools, iscsi-initiator-utils, device-mapper-multipath]

@@ -63,7 +63,7 @@ func New(cfg Config) (*Agent, error) {
 
 // start starts the data plane if the kernel can carry networks, and returns what it lacks.
 func (a *Agent) start() (missing map[networks.NetworkType]string, err error) {
-	a.plane, missing, err = newDataplane(&a.cfg)
+	a.plane, missing, err = newDataplane(&a.cfg, a.setBalancerReport)
 	if plane := a.plane; plane != nil { // Close sets the field to nil
 		a.tasks.Go(func() { a.maintain(plane) })
 		a.tasks.Go(func() { a.watchFences(plane) })
@@ -181,6 +181,12 @@ func (a *Agent) Restore() error {
 		})
 		r.FloatingIPs = slices.DeleteFunc(r.FloatingIPs, func(f networks.HostFloatingIP) bool {
 			return !a.plane.hasDevice(deviceName(floatingPrefix, f.ID))
+		})
+	}
+	for i := range view.Networks {
+		n := &view.Networks[i]
+		n.Ports = slices.DeleteFunc(n.Ports, func(p networks.HostPort) bool {
+			return p.Balancer != nil && !a.plane.hasDevice(p.Device())
 		})
 	}
 	a.view = view

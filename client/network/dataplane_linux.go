@@ -37,9 +37,13 @@ type dataplane struct {
 	served        map[structs.NetworkID]bool
 	announcements map[string]*announcement // pending, by device
 	translations  map[string]loadedNAT     // by namespace
+	balancers     map[string]*balancer     // by namespace
+	// balancerChanged receives the new reports of balancers, also while a change is applied.
+	balancerChanged func(structs.PortID, *networks.BalancerReport)
 }
 
-func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, error) {
+func newDataplane(cfg *Config, balancerChanged func(structs.PortID, *networks.BalancerReport)) (*dataplane,
+	map[networks.NetworkType]string, error) {
 	missing := probe()
 	if missing[networks.TypeLocal] != "" { // nothing works
 		return nil, missing, nil
@@ -59,7 +63,7 @@ func newDataplane(cfg *Config) (*dataplane, map[networks.NetworkType]string, err
 	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, lock: lock,
 		filters: filters{host: host.ns, mac: hostMAC(host, cfg)},
 		served:  map[structs.NetworkID]bool{}, announcements: map[string]*announcement{},
-		translations: map[string]loadedNAT{}}
+		translations: map[string]loadedNAT{}, balancers: map[string]*balancer{}, balancerChanged: balancerChanged}
 	d.crossings = newCrossings(host, true)
 	return d, missing, nil
 }
@@ -77,6 +81,9 @@ func hostMAC(host *space, cfg *Config) string {
 }
 
 func (d *dataplane) close() {
+	for _, b := range d.balancers { // order-free
+		b.stop()
+	}
 	d.crossings.close()
 	unlock(d.lock)
 	d.host.close()
@@ -122,6 +129,7 @@ func (d *dataplane) apply(old, p *plan, current bool) failures {
 	}
 	d.connectSubports(old, p, taps, failed)
 	d.startTaps(taps, failed)
+	d.runBalancers(p, failed)
 	d.serve(old, p, failed)
 	failed.add(upkeep, d.filters.reviewConnections(old, p))
 	return failed

@@ -14,7 +14,8 @@ import (
 // dataplane exists on Linux only.
 type dataplane struct{}
 
-func newDataplane(*Config) (*dataplane, map[networks.NetworkType]string, error) {
+func newDataplane(*Config, func(structs.PortID, *networks.BalancerReport)) (*dataplane,
+	map[networks.NetworkType]string, error) {
 	return nil, probe(), nil
 }
 
@@ -39,6 +40,12 @@ func (*dataplane) unplugTap(string) error { return errClosed }
 
 func (*dataplane) ping(context.Context, *PortStatus, []netip.Addr) (bool, error) {
 	return false, errClosed
+}
+
+func (*dataplane) balancerReport(structs.PortID) *networks.BalancerReport { return nil }
+
+func (*dataplane) balancerTraffic(structs.PortID) func() (map[string]networks.ListenerStats, error) {
+	return nil
 }
 
 func (*dataplane) isDetached(string) bool { return false }

@@ -14,7 +14,8 @@
 // uplink to other hosts (a VXLAN device, a VLAN device, or a veth pair to the bridge of a physical
 // network), and veth pairs to network namespaces. One namespace per network has the address of the
 // DHCP, DNS and metadata services; one per router forwards packets. Both exist on every host of the
-// network with the same addresses, so instances use those on their own host.
+// network with the same addresses, so instances use those on their own host. A load balancer has
+// a namespace on one host, in which package haproxy runs its process.
 //
 // A host whose hypervisor has virtual switches of its own runs Switches instead of the Agent, on any
 // system. The files switch*.go have it.

@@ -94,7 +94,7 @@ func silenceRules() [][]expr.Any {
 			&expr.Lookup{SourceRegister: 1, SetName: fencedSet}, &expr.Verdict{Kind: expr.VerdictDrop}}
 	}
 	var rules [][]expr.Any
-	for _, prefix := range []string{gatewayPrefix, floatingPrefix, transitPrefix} {
+	for _, prefix := range []string{gatewayPrefix, floatingPrefix, transitPrefix, balancerPrefix} {
 		rules = append(rules, slices.Concat(deviceBegins(expr.MetaKeyIIFNAME, prefix), dropFenced(6)),
 			slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, prefix), dropFenced(0)))
 	}

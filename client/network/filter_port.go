@@ -70,6 +70,9 @@ func (r *ruleset) addPort(p *networks.HostPort, n *networks.HostNetwork, view *n
 	r.chains[sourceChain+id], r.chains[addressChain+id] = sourceRules(p, addressChain+id)
 	r.chains[egressChain+id] = egressRules(p, n, stateless)
 	r.chains[ingressChain+id] = ingressRules(p, n, stateless)
+	if p.Balancer != nil {
+		r.addBalancerRules(p, n)
+	}
 }
 
 // allowedPair is a source that a port may use.
@@ -168,6 +171,12 @@ func egressRules(p *networks.HostPort, n *networks.HostNetwork, stateless bool) 
 				verdict: accept})
 		}
 	}
+	for _, a := range cmp.Or(p.Member, &networks.Member{}).Admits {
+		if stateless {
+			rules = append(rules, rule{verdict: accept,
+				match: match{destination: host(a.From), protocol: protoTCP, sourcePort: uint16(a.Port)}})
+		}
+	}
 	return withGroups(rules, p, groupEgress, stateless)
 }
 
@@ -195,6 +204,11 @@ func ingressRules(p *networks.HostPort, n *networks.HostNetwork, stateless bool)
 		rules = append(rules, rule{verdict: accept,
 			match: match{from: deviceName(servicePrefix, n.ID), protocol: protoTCP, ports: &portRange{port, port}}})
 	}
+	for _, a := range cmp.Or(p.Member, &networks.Member{}).Admits {
+		ports := &portRange{uint16(a.Port), uint16(a.Port)}
+		rules = append(rules,
+			rule{match: match{source: host(a.From), protocol: protoTCP, ports: ports}, verdict: accept})
+	}
 	return withGroups(rules, p, groupIngress, stateless)
 }
 
@@ -204,7 +218,7 @@ const SSHPort = 22
 // dialedPorts returns the TCP ports of an instance that its host connects to, from the services of the
 // network: for ssh through the API, and for checks.
 func dialedPorts(p *networks.HostPort, n *networks.HostNetwork) []uint16 {
-	if n.ServiceMAC == "" {
+	if n.ServiceMAC == "" || p.Balancer != nil {
 		return nil
 	}
 	ports := []uint16{SSHPort}

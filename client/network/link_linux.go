@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,15 +19,15 @@ import (
 
 func (d *dataplane) namespacePath(name string) string { return filepath.Join(d.cfg.NamespaceDir, name) }
 
-// makeNamespace changes the namespace of a router or of services from old to n. If old is nil, it
-// compares n with the kernel.
+// makeNamespace changes a namespace from old to n. If old is nil, it compares n with the kernel.
 func (d *dataplane) makeNamespace(old, n *namespace) error {
 	if reflect.DeepEqual(old, n) {
 		return nil
 	}
 	path := d.namespacePath(n.name)
 	if old == nil && !isNamespace(path) {
-		if err := makeNamespace(path); err != nil {
+		// A balancer's process may still run in a namespace that another program has unmounted.
+		if err := cmp.Or(d.removeBalancer(n.name), makeNamespace(path)); err != nil {
 			return err
 		}
 	}
@@ -99,6 +100,10 @@ func (n *namespace) parameters() map[string]int {
 			values[strings.Replace(name, "%s", which, 1)] = value
 		}
 	}
+	if n.balancer != nil {
+		values["ipv4/ip_unprivileged_port_start"] = 0 // HAProxy is not root
+		values["ipv4/tcp_tw_reuse"] = 1               // all connections to a member come from one address
+	}
 	return values
 }
 
@@ -116,8 +121,11 @@ func (d *dataplane) makeLink(in *space, l *link, namespace string) error {
 	outer := d.devices[l.device]
 	inner.Attrs().MTU = l.mtu
 	err = errors.Join(d.setMTU(outer, l.mtu), in.LinkSetMTU(inner, l.mtu), d.join(outer, l.bridge, portFlags{}),
-		d.host.LinkSetUp(outer), syncAddresses(in, inner, l), in.LinkSetUp(inner))
-	if l.table != 0 {
+		syncAddresses(in, inner, l), in.LinkSetUp(inner))
+	if !l.balances {
+		err = errors.Join(err, d.host.LinkSetUp(outer))
+	}
+	if l.table != 0 || l.balances {
 		err = errors.Join(err, d.host.shape(outer, l.bandwidth.ingress, l.mtu),
 			in.shape(inner, l.bandwidth.egress, l.mtu))
 	}
@@ -203,9 +211,14 @@ func (d *dataplane) removeNamespaces(p *plan) error {
 	var errs []error
 	for _, e := range entries {
 		name := e.Name()
-		if !strings.HasPrefix(name, serviceNamespace) && !strings.HasPrefix(name, routerNamespace) ||
-			p.namespace(name) != nil {
+		own := slices.ContainsFunc([]string{serviceNamespace, routerNamespace, balancerNamespace},
+			func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		if !own || p.namespace(name) != nil {
 			continue
+		}
+		if err := d.removeBalancer(name); err != nil {
+			errs = append(errs, err)
+			continue // the namespace leads the next attempt to the process
 		}
 		delete(d.translations, name)
 		errs = append(errs, removeNamespace(d.namespacePath(name)))

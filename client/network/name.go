@@ -3,6 +3,8 @@ package network
 import (
 	"bytes"
 	"net"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
 // Devices are named after the first 11 characters of the id that they belong to. Their names have
@@ -20,11 +22,13 @@ const (
 	queuePrefix    = "kni" // limits the bandwidth from an instance
 	subportPrefix  = "knq" // the other end of a subport's device
 	transitPrefix  = "knt" // receives what other hosts send to the router's gateway host
+
+	balancerPrefix = networks.BalancerDevicePrefix // load balancer
 )
 
 // devicePrefixes has the prefixes of all devices with a name of the agent's own.
 var devicePrefixes = []string{bridgePrefix, vxlanPrefix, vlanPrefix, uplinkPrefix, physicalPrefix, servicePrefix,
-	routerPrefix, gatewayPrefix, floatingPrefix, transitPrefix, queuePrefix, subportPrefix}
+	routerPrefix, gatewayPrefix, floatingPrefix, transitPrefix, queuePrefix, subportPrefix, balancerPrefix}
 
 // aliasPrefix begins the alias of every device that the agent makes.
 const aliasPrefix = "kilonova "
@@ -36,6 +40,8 @@ func deviceName[ID ~string](prefix string, id ID) string { return prefix + strin
 const (
 	serviceNamespace = "kn-network-"
 	routerNamespace  = "kn-router-"
+	// balancerNamespace ends with the id of the balancer's port.
+	balancerNamespace = "kn-balancer-"
 )
 
 func macBytes(mac string) []byte {

@@ -158,8 +158,12 @@ func (b *planner) newSegment(n *networks.HostNetwork) *segment {
 		peers: n.Peers, forwarding: map[string]hop{}, neighbours: map[netip.Addr]string{}}
 	for i := range n.Ports {
 		p := &n.Ports[i]
-		s.taps = append(s.taps, tap{device: p.Device(), port: p.ID, bridge: s.bridge, mtu: s.mtu,
-			flood: p.NoSecurity || hasOtherMAC(p), bandwidth: bandwidthOf(p.Limits), tag: tagOf(p)})
+		if p.Balancer != nil {
+			b.addBalancer(s, p)
+		} else {
+			s.taps = append(s.taps, tap{device: p.Device(), port: p.ID, bridge: s.bridge, mtu: s.mtu,
+				flood: p.NoSecurity || hasOtherMAC(p), bandwidth: bandwidthOf(p.Limits), tag: tagOf(p)})
+		}
 		if p.Inactive {
 			continue // its MAC address is on another host
 		}

@@ -48,21 +48,24 @@ func trimPorts(from, to *networks.HostView, c *networks.HostViewChange) {
 			continue
 		}
 		old, e := from.Network(next.ID), edits[next.ID]
-		kept := firstUnchanged(next.Ports, e.Ports.Added) // only a network with ports has services
+		kept := keptPorts(next.Ports, e.Ports.Added)
 		old.Ports, next.Ports = slices.Concat(kept, e.Ports.Removed), slices.Concat(kept, e.Ports.Added)
 		old.Remote, next.Remote = e.Remote.Removed, e.Remote.Added
 	}
 }
 
-// firstUnchanged returns a list with the first of the ports that is not in added, if there is one.
-// Both lists have the same order.
-func firstUnchanged(ports, added []networks.HostPort) []networks.HostPort {
+// keptPorts returns the unchanged ports that a plan needs for its namespaces and fences: the first one, because only a
+// network with ports has services, and those of balancers. Both lists have the same order.
+func keptPorts(ports, added []networks.HostPort) (kept []networks.HostPort) {
 	for i := range ports {
-		if i == len(added) || ports[i].ID != added[i].ID {
-			return ports[i : i+1]
+		switch {
+		case len(added) > 0 && ports[i].ID == added[0].ID:
+			added = added[1:]
+		case len(kept) == 0 || ports[i].Balancer != nil:
+			kept = append(kept, ports[i])
 		}
 	}
-	return nil
+	return kept
 }
 
 // reconfiguredNetworks returns the networks that are new, or whose settings or routers change.

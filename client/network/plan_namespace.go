@@ -8,8 +8,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 )
 
-// namespace is a network namespace with its own addresses and routes: the services of a network, or
-// a router.
+// namespace is a network namespace with its own addresses and routes: the services of a network, a
+// router, or a load balancer.
 type namespace struct {
 	name     string
 	forwards bool // packets of others
@@ -17,6 +17,7 @@ type namespace struct {
 	routes   []route
 	policies []policy
 	nat      nat
+	balancer *networks.HostBalancer // nil in the other namespaces
 }
 
 // link is a veth pair between a bridge and a namespace. Both ends have the same name.
@@ -30,7 +31,8 @@ type link struct {
 	table      int                   // has the routes of an external link; 0 for other links
 	announce   bool                  // tells switches regularly where the MAC address is
 	generation uint64                // of external addresses, see fence; 0 for others
-	bandwidth  bandwidth             // of an external link
+	bandwidth  bandwidth             // of an external link, or of a balancer
+	balances   bool                  // it leads to a balancer, and runBalancers sets it up
 }
 
 // sameDevice reports whether the link differs from old, which may be nil, in its neighbours at most.

@@ -39,12 +39,14 @@ type PortStatus struct {
 	Failed string
 	// Incomplete says which services or routers of the port's network could not be built.
 	Incomplete string
+	// Balancer is set for the port of a load balancer. It is replaced only by a report that differs.
+	Balancer *networks.BalancerReport
 }
 
 // Report returns what the servers learn of the port.
 func (p *PortStatus) Report() networks.PortReport {
 	r := networks.PortReport{PortID: p.PortID, Generation: p.Generation, Status: networks.PortActive,
-		Arrived: p.Arrived}
+		Arrived: p.Arrived, Balancer: p.Balancer}
 	if p.Failed != "" {
 		r.Status = networks.PortError
 	} else if p.AdminDown {
@@ -117,7 +119,8 @@ func (p *plan) statuses(failed failures) map[structs.PortID]PortStatus {
 			ports[port.ID] = PortStatus{PortBinding: PortBinding{port.ID, port.Generation}, NetworkID: s.network.ID,
 				Device: port.Device(), Bridge: s.bridge, MAC: port.MAC, MTU: s.mtu, AdminDown: port.AdminDown,
 				Inactive: port.Inactive, Incomplete: incomplete,
-				Failed: text(cmp.Or(failed[wholeHost], failed[s.bridge], failed[port.Device()]))}
+				Failed: text(cmp.Or(failed[wholeHost], failed[s.bridge], failed[port.Device()],
+					failed[balancerNamespace+string(port.ID)]))}
 		}
 	}
 	return ports
@@ -139,6 +142,7 @@ func (a *Agent) publish(old, p *plan, failed failures) {
 	}
 	for id, status := range after { // order-free
 		status.Arrived = status.Inactive && a.ports[id].Arrived
+		status.Balancer = a.plane.balancerReport(id)
 		a.setStatus(status)
 		if status.Inactive && !status.Arrived && status.Failed == "" && a.awaited[id] == nil {
 			a.awaitArrival(status)
@@ -149,6 +153,16 @@ func (a *Agent) publish(old, p *plan, failed failures) {
 			cancel()
 			delete(a.awaited, id)
 		}
+	}
+}
+
+// setBalancerReport adds a report to the status of a port. publish adds it to that of a new one.
+func (a *portStates) setBalancerReport(id structs.PortID, r *networks.BalancerReport) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if p, known := a.ports[id]; known {
+		p.Balancer = r
+		a.setStatus(p)
 	}
 }
 
@@ -258,6 +272,18 @@ func (a *portStates) Status(id structs.PortID) (PortStatus, bool) {
 	defer a.mu.Unlock()
 	p, there := a.ports[id]
 	return p, there
+}
+
+// BalancerTraffic returns the traffic of a port's load balancer by the ids of its listeners, or nil if it has none.
+func (a *Agent) BalancerTraffic(id structs.PortID) (map[string]networks.ListenerStats, error) {
+	var count func() (map[string]networks.ListenerStats, error)
+	if !a.locked(func() bool {
+		count = a.plane.balancerTraffic(id)
+		return count != nil
+	}) {
+		return nil, nil
+	}
+	return count()
 }
 
 // Detached reports whether no guest uses the tap device of a port. That is so while its instance is

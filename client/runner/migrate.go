@@ -290,6 +290,9 @@ func checkStep(call func(driver.Driver, context.Context,
 		if err != nil {
 			return instances.PowerNoState, err
 		}
+		if trust := j.r.cfg.TrustPeers; trust != nil {
+			trust(ctx)
+		}
 		c, err := call(j.r.cfg.Driver, ctx, req)
 		if err != nil {
 			return instances.PowerNoState, err

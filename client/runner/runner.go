@@ -63,6 +63,8 @@ type Config struct {
 	// AwaitDriver is called before a retry. It returns when the driver is healthy, or has had time to
 	// become so. nil does not wait.
 	AwaitDriver func(ctx context.Context)
+	// TrustPeers is called before a live migration, and lets the hypervisor trust the other host. It may be nil.
+	TrustPeers func(ctx context.Context)
 	// Report receives the outcome of each step. It must not block.
 	Report func(instances.Outcome)
 	// ReportSoon, if set, replaces Report for a step that another one follows at once. It may wait a short

@@ -66,9 +66,10 @@ type agent struct {
 
 	devRunDir string // of the sockets of a development agent's volumes, or ""
 
-	member *membership.Member
-	certMu sync.Mutex
-	certs  config.TLS // names the files that were loaded last
+	member    *membership.Member
+	migration *membership.Migration // nil without client.migration_pki_dir
+	certMu    sync.Mutex
+	certs     config.TLS // names the files that were loaded last
 
 	server  *cluster.Server // nil on a pure client
 	client  *client.Client  // nil on a pure server
@@ -253,6 +254,9 @@ func (a *agent) start(ctx context.Context) error {
 		}
 	}
 	a.startChecks(ctx, checkInterval)
+	if a.host != nil {
+		a.keepMigrationCertificates(ctx, a.host.ID())
+	}
 	if a.client != nil {
 		a.client.Start()
 	}

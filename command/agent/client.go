@@ -86,7 +86,7 @@ func (a *agent) clientConfig(dir string) (client.Config, error) {
 		Advertise: a.rpcAddr, Version: version.Get().Version,
 		Images: images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
 		Scratch: scratch, HardwareNotes: filepath.Join(dir, "hardware"),
-		SecretKey: a.config.Gossip.Key, Logger: a.logger}, nil
+		SecretKey: a.config.Gossip.Key, TrustPeers: a.trustMigrationPeers, Logger: a.logger}, nil
 }
 
 // imagesDir returns the directory of the hosts' image cache.

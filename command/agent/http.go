@@ -202,6 +202,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),
 			Notifications: notificationSettings(a.config.Server.Notifications)}}
+	parts.Native.ManualEvacuation = !a.config.Server.AutoEvacuate
 	registry.MustRegister(gauges.Collector(a.jobs.Metrics), gauges.Collector(a.maintenance.Metrics),
 		gauges.Collector(a.regions.Metrics), gauges.Collector(a.objects.Load().Metrics),
 		gauges.Collector(a.backups.Metrics))
@@ -276,6 +277,10 @@ func (a *agent) endpoints() []identity.Endpoint {
 	if a.cinder != nil {
 		storage.Path, volumeV3.Path = a.config.Server.Volume.Endpoint, a.config.Server.Volume.Endpoint
 	}
-	return []identity.Endpoint{identity.Compute, identity.Identity, images, identity.Placement, networks, storage,
+	all := []identity.Endpoint{identity.Compute, identity.Identity, images, identity.Placement, networks, storage,
 		volumeV3}
+	if a.neutron == nil {
+		all = append(all, identity.LoadBalancer)
+	}
+	return all
 }

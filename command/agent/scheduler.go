@@ -66,6 +66,9 @@ func knownIn(f fsm.Format, s config.Scheduler) (rest config.Scheduler, same bool
 		rest.CustomFilters, rest.IsolatedHosts, rest.IsolatedImages, rest.RestrictIsolated = nil, nil, nil, nil
 		rest.ImagePropertyWeights, rest.HostSubsetSize, rest.MaxAttempts = nil, 0, 0
 	}
+	if f < fsm.FormatOwners {
+		rest.RestartAfterFence = nil
+	}
 	return rest, reflect.DeepEqual(rest, s)
 }
 
@@ -121,6 +124,9 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 	if s.OnPartition != "" {
 		c.StopOnPartition = s.OnPartition == "stop"
 	}
+	if s.RestartAfterFence != nil {
+		c.RestartAfterFence = *s.RestartAfterFence
+	}
 	if len(s.PCIAliases) > 0 {
 		c.PCIAliases = s.Aliases()
 	}
@@ -154,5 +160,6 @@ func overlaySettings(c settings.ClusterSettings, s config.Scheduler) settings.Cl
 }
 
 func equalSettings(a, b settings.ClusterSettings) bool {
-	return scheduler.SameSettings(&a, &b) && a.StopOnPartition == b.StopOnPartition && a.MaxAttempts == b.MaxAttempts
+	return scheduler.SameSettings(&a, &b) && a.StopOnPartition == b.StopOnPartition && a.MaxAttempts == b.MaxAttempts &&
+		a.RestartAfterFence == b.RestartAfterFence
 }

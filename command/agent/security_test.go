@@ -171,6 +171,7 @@ func (m *machine) attacks() map[string]any {
 	all["Client.Volume"] = streamed{&volumes.PeerRequest{From: victim.ID, To: victim.ID, Store: "fake"}}
 	all["Volume.Connect"] = &volumes.ExternalConnectRequest{HostSession: volumes.HostSession{HostID: m.ID}, ID: "disk"}
 	all["Host.CheckPeer"] = &admission.PeerRequest{Disks: disks}
+	all["Member.CertifyMigration"] = map[string]any{"h": victim.ID, "n": []string{"192.0.2.1"}, "l": csr, "q": csr}
 	all["Member.Sync"] = map[string][]byte{"csr": csr}
 	return all
 }

@@ -122,20 +122,25 @@ func (r Request) template() (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	template.KeyUsage = x509.KeyUsageDigitalSignature
-	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	for _, role := range r.Roles {
 		template.DNSNames = append(template.DNSNames, role.Name(r.Region))
 	}
 	template.URIs = r.URIs
-	for _, name := range r.Names {
+	forAgent(template, r.Names)
+	return template, nil
+}
+
+// forAgent makes a certificate one for both ends of a connection, and adds addresses and host names.
+func forAgent(template *x509.Certificate, names []string) {
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	for _, name := range names {
 		if ip := net.ParseIP(name); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
 		} else {
 			template.DNSNames = append(template.DNSNames, name)
 		}
 	}
-	return template, nil
 }
 
 func template(commonName string, lifetime time.Duration) (*x509.Certificate, error) {

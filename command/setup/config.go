@@ -1,12 +1,14 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2/hclwrite"
@@ -29,6 +31,9 @@ const (
 		"server {\n  bootstrap_expect = 1\n}\n"
 )
 
+// systemPKI is where libvirt and QEMU look for certificates.
+const systemPKI = "/etc/pki"
+
 // Settings are what the user can choose for a machine without a configuration. Empty ones keep their
 // defaults.
 type Settings struct {
@@ -37,6 +42,7 @@ type Settings struct {
 	Bridge, NAT              string            // the way to config.PublicNetwork; at most one of them
 	Mappings                 map[string]string // bridges or virtual switches by physical network, beside Bridge
 	Driver                   string
+	Migrates                 bool   // the agent keeps libvirt's certificates for live migration
 	Token                    string // to join a cluster with; "" starts a new one. It is not stored
 }
 
@@ -64,12 +70,16 @@ func (s Settings) text(dataDir string) string {
 		server := role("server")
 		if s.Token == "" { // the servers that join use this one's target
 			server.AppendNewBlock("backup", nil).Body().SetAttributeValue("local", cty.True)
+			server.AppendNewBlock("scheduler", nil).Body().SetAttributeValue("restart_after_fence", cty.True)
 		}
 	}
 	if s.Client {
 		client := role("client")
 		if s.Driver != "" {
 			client.SetAttributeValue("drivers", cty.ListVal([]cty.Value{cty.StringVal(s.Driver)}))
+		}
+		if s.Migrates {
+			set(client, "migration_pki_dir", systemPKI)
 		}
 		bridges := map[string]cty.Value{}
 		for physical, bridge := range s.Bridges() {
@@ -115,6 +125,7 @@ func Preview(s Settings) (*config.Config, error) {
 		files = append(files, [2]string{bootstrapFile, bootstrapText})
 	}
 	if !Configured() {
+		s.Migrates = false // Configure decides
 		files = append(files, [2]string{AgentFile, s.text(DataDir)})
 	}
 	return load(s.Token, files)
@@ -151,6 +162,12 @@ func Configure(s Settings) (*Machine, []Step, error) {
 	}
 	// The defaults must not overrule an operator's file whose name sorts before AgentFile.
 	s.Name, s.Client, s.NAT = m.Name, m.Client.Enabled, m.Client.Network.NATAddress
+	// An operator's files decide on drivers and TLS, too, and the operator may have made certificates.
+	s.Migrates = s.Migrates && m.TLS.Auto && slices.Contains(m.Client.Drivers, "libvirt") &&
+		membership.MigrationDir(systemPKI).CheckOwn() == nil
+	if s.Migrates {
+		m.Client.MigrationPKIDir = cmp.Or(m.Client.MigrationPKIDir, systemPKI)
+	}
 	if !maps.Equal(m.Client.Network.BridgeMappings, s.Bridges()) { // they are the operator's, and a map replaces a map
 		s.Bridge, s.Mappings = "", nil
 	}

@@ -62,6 +62,10 @@ func TestJoin(t *testing.T) {
 	first.run("sudo ip link delete vlan100; sudo ip addr add 10.100.0.2/24 dev br0")
 	guest.refuse("ping -c 2 -W 5 10.100.0.2")
 
+	// init and join have set up all that a live migration needs.
+	first.run("kilonova instance migrate -live hello 2>&1; kilonova instance status hello | grep 'Host *= node-1'")
+	guest.eventually("true")
+
 	second.run("sudo date -s '+2 minutes'")
 	second.cure("clock")
 	first.requireQuiet()

@@ -75,6 +75,7 @@ func pages(t *testing.T) []page {
 		{"identity.md", "Identity", below("/identity"), nil},
 		{"image.md", "Image", below("/image"), nil},
 		{"network.md", "Network", below("/network"), nil},
+		{"load-balancer.md", "Load Balancer", below("/load-balancer"), nil},
 		{"volume.md", "Block Storage", below("/volume"), nil},
 		{"ec2.md", "EC2 and STS", named("ec2", "sts"), func(r *httpapi.Route) string { return ec2.Notes(r.Action) }},
 		{"s3.md", "S3", named("s3"), func(r *httpapi.Route) string { return s3api.Notes(r.Action) }},

@@ -9,7 +9,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -17,7 +16,7 @@ import (
 // gatewayDuty is the name of the duty placeGateways.
 const gatewayDuty = "router-gateways"
 
-// gatewaysCommitted wakes placeGateways after a change that can concern it.
+// gatewaysCommitted wakes placeGateways and placeBalancers after a change that can concern them.
 func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 	for _, c := range changes {
 		switch after := c.After.(type) {
@@ -31,6 +30,7 @@ func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 			continue
 		}
 		s.signals.wake(gatewayDuty)
+		s.signals.wake(balancerDuty)
 		return
 	}
 }
@@ -63,7 +63,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		}
 		load[v.GatewayHostID]++
 		h, needed := instances.GetHost(r, v.GatewayHostID), routerNetworks(r, v)
-		if h == nil || h.Status == instances.HostDown || !canRoute(networks.GetAgent(r, h.ID), needed) ||
+		if h == nil || h.Status == instances.HostDown || !networks.GetAgent(r, h.ID).CanRoute(needed) ||
 			!suits(r, h, v, needed) {
 			misplaced = append(misplaced, v)
 		}
@@ -77,12 +77,12 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 	for _, v := range misplaced {
 		best, needed := structs.HostID(""), routerNetworks(r, v)
 		for _, a := range candidates() {
-			if canRoute(a, needed) && (best == "" || load[a.HostID] < load[best]) &&
+			if a.CanRoute(needed) && (best == "" || load[a.HostID] < load[best]) &&
 				suits(r, instances.GetHost(r, a.HostID), v, needed) {
 				best = a.HostID
 			}
 		}
-		if best == v.GatewayHostID || best == "" && canRoute(networks.GetAgent(r, v.GatewayHostID), needed[:1]) {
+		if best == v.GatewayHostID || best == "" && networks.GetAgent(r, v.GatewayHostID).CanRoute(needed[:1]) {
 			continue
 		}
 		load[best]++
@@ -104,12 +104,6 @@ func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
 // suits reports whether no failed check keeps a host from the networks of a router, and its agent is new
 // enough for what the router uses.
 func suits(r state.Reader, h *instances.Host, v *networks.Router, all []*networks.Network) bool {
-	return scheduler.BlockingNetworks(h, all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS) &&
+	return h.BlockingNetworks(all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS) &&
 		(h.Format >= fsm.FormatNetworks || !v.NeedsNewGateway(r))
-}
-
-// canRoute reports whether an agent, which may be nil, is enabled, has routers and carries all the networks.
-func canRoute(a *networks.Agent, all []*networks.Network) bool {
-	return a != nil && !a.AdminDown && !a.OnlySwitches() &&
-		!slices.ContainsFunc(all, func(n *networks.Network) bool { return n == nil || !a.Carries(n) })
 }

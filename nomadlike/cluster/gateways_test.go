@@ -60,9 +60,9 @@ func TestHostWithOnlySwitchesIsNoGateway(t *testing.T) {
 	t.Parallel()
 	a := &networks.Agent{Physical: []string{"outside"}}
 	external := []*networks.Network{{Type: networks.TypeFlat, PhysicalNetwork: "outside"}}
-	require.True(t, canRoute(a, external))
+	require.True(t, a.CanRoute(external))
 	a.Missing = map[networks.NetworkType]string{networks.TypeLocal: "no", networks.TypeVXLAN: "no"}
-	require.False(t, canRoute(a, external))
+	require.False(t, a.CanRoute(external))
 }
 
 func TestRestrictedRouterLeavesAnOlderHost(t *testing.T) {

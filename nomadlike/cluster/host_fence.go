@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -58,6 +59,39 @@ func stopListWith(r state.Reader, host structs.HostID, epoch uint64, open []*ins
 // registered in between has received another list, too.
 func supersedes(l, sent *instances.StopList, h *instances.Host) bool {
 	return l != nil && (sent == nil || h.ModifyIndex > sent.Index || !slices.Equal(l.Instances, sent.Instances))
+}
+
+// ConfirmStop has the host of an instance confirm that it would stop the guest at the end of its lease. It returns the
+// ModifyIndex of the claim for which that holds.
+func (s *Server) ConfirmStop(ctx context.Context, ins *instances.Instance) (uint64, error) {
+	r, err := s.Read(ctx)
+	if err != nil {
+		return 0, err
+	}
+	h, claim := instances.GetHost(r, ins.HostID), instances.GetClaim(r, ins.ID, ins.HostID)
+	if h == nil || claim == nil {
+		return 0, nil
+	}
+	request := &instances.StopListRequest{HostID: h.ID, InstanceID: ins.ID, List: *stopList(r, h.ID, h.Epoch)}
+	_, err = callHost[structs.Ack](ctx, s, h.ID, portWiringTimeout, "Client.StopList", request)
+	return claim.ModifyIndex, err
+}
+
+// withdrawStops takes the guests off the stop lists whose change of policy has broken off. A change that is still
+// going on fails then.
+func (s *Server) withdrawStops(ctx context.Context) error {
+	var errs []error
+	r := s.store.Snapshot()
+	for h := range instances.Hosts(r) {
+		for c := range instances.StopClaims(r, h.ID) {
+			if ins := instances.GetInstance(r, c.InstanceID); ins != nil && ins.HostID == h.ID && !ins.StopOnPartition {
+				_, err := commands.PartitionSet.Propose(ctx, asLeader{s},
+					&commands.PartitionRequest{ID: ins.ID, Withdraw: true})
+				errs = append(errs, err)
+			}
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // Fences returns the fence agents that this server has.
@@ -136,8 +170,8 @@ func (l *lostHosts) due(hosts []*instances.Host, at time.Time) (due []*instances
 	return due
 }
 
-// evacuate begins to evacuate the active instances of a host whose partition policy is stop. If
-// the host is fenced, it also takes those of services. Those of batch jobs never move.
+// evacuate begins to evacuate the instances of a host that commands.NoRestart allows. Unless their partition policy
+// is stop, the host must be fenced.
 func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
 	if l.s.cfg.ManualEvacuation || !h.StopsGuests() && h.Fence == nil {
 		return nil
@@ -145,12 +179,12 @@ func (l *lostHosts) evacuate(ctx context.Context, h *instances.Host) error {
 	var errs []error
 	r := l.s.store.Snapshot()
 	for ins := range instances.InstancesOnHost(r, h.ID) {
-		moves := ins.StopOnPartition
-		if slot := jobs.SlotOf(r, ins.ID); slot != nil {
-			moves = slot.Run == 0 && (moves || h.Fence != nil)
-		}
-		if !moves || ins.VM != instances.VMActive || ins.OperationID != "" {
+		off := ins.StopOnPartition || h.Fence != nil
+		if !off || ins.OperationID != "" || commands.NoRestart(r, h, ins) != "" {
 			continue
+		}
+		if !ins.StopOnPartition && jobs.SlotOf(r, ins.ID) == nil && volumes.UnreachableDisk(r, ins.ID) != "" {
+			continue // its data is on this host, and it starts again when the host does
 		}
 		l.s.logger.Warn("evacuating an instance of a lost host", "instance_id", ins.ID, "host", h.Name)
 		id := nomadlike.NewUUID()

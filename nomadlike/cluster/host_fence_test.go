@@ -89,6 +89,34 @@ func TestUpgradedClientRegistersAgain(t *testing.T) {
 	require.Equal(t, []structs.HostID{x.id}, r.Register)
 }
 
+// workUntil reports the success of an instance's steps until it has a state.
+func workUntil(t *testing.T, l *member, id structs.InstanceID, vm instances.VMState) {
+	require.Eventually(t, func() bool {
+		ins := instances.GetInstance(l.Stale(), id)
+		if op := instances.GetOperation(l.Stale(), ins.OperationID); ins.VM != vm && op != nil && op.HostID != "" {
+			_, _ = commands.OperationReport.Propose(t.Context(), l, &instances.OperationReportRequest{Now: now(),
+				Outcomes: []instances.Outcome{{OperationID: op.ID, Step: op.Step, Attempt: op.Attempt,
+					Generation: op.Generation}}})
+		}
+		return ins.VM == vm
+	}, testwait.Timeout, time.Millisecond)
+}
+
+func TestChangeOfPolicyThatBrokeOffIsWithdrawn(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
+	l, ctx := c.leader(), testContext(t)
+	x := (&compute{t: t, c: c, id: "h", session: "a"}).register()
+	ids, err := commands.InstanceCreate.Propose(ctx, l, createRequest(1))
+	require.NoError(t, err)
+	workUntil(t, l, ids[0], instances.VMActive)
+	_, err = commands.PartitionSet.Propose(ctx, l, &commands.PartitionRequest{ID: ids[0], Announce: true})
+	require.NoError(t, err)
+	require.Equal(t, ids, stopList(l.Stale(), x.id, x.epoch).Instances)
+	require.NoError(t, l.withdrawStops(ctx))
+	require.Empty(t, stopList(l.Stale(), x.id, x.epoch).Instances)
+}
+
 func TestOffloadIsRepeatedWhenItsHostIsFenced(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
@@ -97,22 +125,12 @@ func TestOffloadIsRepeatedWhenItsHostIsFenced(t *testing.T) {
 	ids, err := commands.InstanceCreate.Propose(ctx, l, createRequest(1))
 	require.NoError(t, err)
 	instance := func() *instances.Instance { return instances.GetInstance(l.Stale(), ids[0]) }
-	workUntil := func(vm instances.VMState) {
-		require.Eventually(t, func() bool {
-			if op := instances.GetOperation(l.Stale(), instance().OperationID); op != nil && op.HostID != "" {
-				_, _ = commands.OperationReport.Propose(ctx, l, &instances.OperationReportRequest{Now: now(),
-					Outcomes: []instances.Outcome{{OperationID: op.ID, Step: op.Step, Attempt: op.Attempt,
-						Generation: op.Generation}}})
-			}
-			return instance().VM == vm
-		}, testwait.Timeout, time.Millisecond)
-	}
-	workUntil(instances.VMActive)
+	workUntil(t, l, ids[0], instances.VMActive)
 	_, err = commands.OperationCreate.Propose(ctx, l, &instances.OperationCreateRequest{Now: now(),
 		Image: &images.Image{ID: "disk", Status: images.ImageActive}, Operation: instances.Operation{ID: "shelve",
 			InstanceID: ids[0], Kind: instances.OpShelve, Args: instances.OperationArgs{NewImageID: "disk"}}})
 	require.NoError(t, err)
-	workUntil(instances.VMShelved)
+	workUntil(t, l, ids[0], instances.VMShelved)
 
 	_, err = commands.HostStatus.Propose(ctx, l, &instances.HostStatusRequest{Now: 1,
 		Changes: []instances.HostStatusChange{{HostID: x.id, Epoch: x.epoch, Status: instances.HostDown}}})

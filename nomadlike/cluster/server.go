@@ -110,7 +110,7 @@ type Config struct {
 	// cluster has the volumes.
 	ConnectVolume func(ctx context.Context, core nomadlike.Core,
 		req *volumes.ExternalConnectRequest) (*volumes.ConnectionInfo, error)
-	// ManualEvacuation keeps the leader from evacuating instances whose partition policy is stop.
+	// ManualEvacuation keeps the leader from evacuating any instance by itself.
 	ManualEvacuation bool
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices

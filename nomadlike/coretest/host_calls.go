@@ -3,6 +3,7 @@ package coretest
 import (
 	"context"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
@@ -15,6 +16,7 @@ type HostCalls struct {
 	Power       func(id structs.HostID, action string) error
 	Maintenance func(id structs.HostID, on bool) error
 	Uptime      string // of every host; "" if they cannot tell
+	ConfirmStop func(ins *instances.Instance) error
 	PortWiring  func(host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
 	Ports       func(*networks.HostPortsRequest) (alive []structs.PortID, err error)
 	Manageable  func(*volumes.ManageableRequest) ([]volumes.Manageable, error)
@@ -47,6 +49,17 @@ func (c *Core) HostUptime(context.Context, structs.HostID) (string, error) {
 		return "", structs.Errorf(structs.KindNotSupported, "The requested functionality is not supported.")
 	}
 	return c.HostCalls.Uptime, nil
+}
+
+// ConfirmStop calls HostCalls.ConfirmStop. Without it, hosts confirm.
+func (c *Core) ConfirmStop(_ context.Context, ins *instances.Instance) (index uint64, err error) {
+	if claim := instances.GetClaim(c.Stale(), ins.ID, ins.HostID); claim != nil {
+		index = claim.ModifyIndex
+	}
+	if c.HostCalls.ConfirmStop != nil {
+		err = c.HostCalls.ConfirmStop(ins)
+	}
+	return index, err
 }
 
 // PortWiring calls HostCalls.PortWiring. Without it, hosts answer as simulated ones.

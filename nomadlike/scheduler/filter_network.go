@@ -3,7 +3,6 @@ package scheduler
 import (
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -42,7 +41,7 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 	if q.Blackhole && h.host.Format < fsm.FormatOwners {
 		return false
 	}
-	return len(q.Networks) == 0 || BlockingNetworks(h.host, q.Networks) == nil
+	return len(q.Networks) == 0 || h.host.BlockingNetworks(q.Networks) == nil
 }
 
 // servicesOf returns Request.Services. An instance that is on such a host already loses nothing on another,
@@ -65,21 +64,8 @@ func servicesOf(r state.Reader, req *Request) string {
 	return req.Slot.Spec(r).NeedsOfHost() // a floating IP of a slot needs a router, too
 }
 
-// BlockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
-func BlockingNetworks(h *instances.Host, all []*networks.Network) *instances.FailedCheck {
-	if len(h.FailedChecks) == 0 {
-		return nil
-	}
-	for _, n := range all {
-		if c := h.Blocking(instances.AbilityPhysical(n.PhysicalNetwork)); c != nil {
-			return c
-		}
-	}
-	return h.Blocking(instances.AbilityNetworks)
-}
-
 func (networkFilter) why(q *query, h *candidate) string {
-	if c := BlockingNetworks(h.host, q.Networks); c != nil && len(q.Networks) > 0 {
+	if c := h.host.BlockingNetworks(q.Networks); c != nil && len(q.Networks) > 0 {
 		return c.Reason()
 	}
 	a := q.scheduler.cache.agents.byHost[h.host.ID]

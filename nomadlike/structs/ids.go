@@ -55,6 +55,8 @@ type (
 	QoSRuleID string
 	// TrunkID identifies a port with the subports that its VLAN tags lead to.
 	TrunkID string
+	// BalancerID identifies a load balancer.
+	BalancerID string
 	// SecurityGroupID identifies a security group.
 	SecurityGroupID string
 	// SecurityGroupRuleID identifies a rule of a security group.

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
@@ -34,6 +35,9 @@ type Fate struct {
 	Reason       string
 	NeedsFencing bool // an evacuation needs proof that the host is off
 	LosesDisks   bool // it has a local root disk or ephemeral disks
+	// NoRestart says why the leader would not evacuate it by itself once its host is fenced; "" if it would. It has no
+	// names of hosts.
+	NoRestart string
 }
 
 // Domain is a set of hosts that fail together.
@@ -84,12 +88,35 @@ func (s *Simulation) Failover(ctx context.Context, domains []*Domain) ([]*Domain
 	return domains, nil
 }
 
+// FateOf fails the host of an instance on a fork, and evacuates that instance alone.
+func (s *Simulation) FateOf(ctx context.Context, ins *instances.Instance) (Fate, error) {
+	f := NewFate(s.State(), ins)
+	if f.NoRestart != "" {
+		return f, nil
+	}
+	fork := s.Fork()
+	err := fork.Fail(ctx, instances.GetHost(s.State(), ins.HostID))
+	if err == nil {
+		fork.evacuate(ctx, &f)
+	}
+	return f, err
+}
+
+// NewFate returns what is known of an instance's fate without a simulation.
+func NewFate(r state.Reader, ins *instances.Instance) Fate {
+	h := instances.GetHost(r, ins.HostID)
+	if h == nil {
+		return Fate{Instance: ins, NoRestart: "it has no host"}
+	}
+	return Fate{Instance: ins, NeedsFencing: !h.ProvesOff(ins), LosesDisks: ins.HasLocalDisks(),
+		NoRestart: commands.NoRestart(r, h, ins)}
+}
+
 // fatesOn returns the instances of hosts without verdicts, the largest first.
 func fatesOn(r state.Reader, hosts []*instances.Host) (all []Fate) {
 	for _, h := range hosts {
 		for ins := range state.Where(instances.InstancesOnHost(r, h.ID), (*instances.Instance).Counts) {
-			all = append(all, Fate{Instance: ins, NeedsFencing: !h.ProvesOff(ins),
-				LosesDisks: !ins.Flavor.RootOnVolume || len(ins.EphemeralDisks()) > 0})
+			all = append(all, NewFate(r, ins))
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Fate) int { return largestFirst(a.Instance, b.Instance) })
@@ -107,6 +134,7 @@ func (s *Simulation) evacuate(ctx context.Context, f *Fate) {
 		return
 	case volume != "":
 		f.Verdict, f.Reason = DataUnreachable, fmt.Sprintf("no other host has the data of volume %s", volume)
+		f.NoRestart = cmp.Or(f.NoRestart, f.Reason)
 		return
 	case err != nil || d.Explanation != nil && d.HostID == "":
 	case host != nil && host.Status != instances.HostDown:
@@ -134,4 +162,6 @@ func (f *Fate) decide(r state.Reader, to structs.HostID, misses []scheduler.Miss
 	default:
 		f.Verdict, f.Filter, f.Reason = NoRoom, misses[0].Filters[0], misses[0].Host.Name+": "+misses[0].Reasons[0]
 	}
+	f.NoRestart = cmp.Or(f.NoRestart, map[Verdict]string{NoRoom: "no other host can take it",
+		Blocked: "its evacuation would be refused"}[f.Verdict])
 }

@@ -126,7 +126,7 @@ func (r *rescue) brokeOff(ins *instances.Instance) bool {
 // no restore has followed. The next run of a policy could expire that backup.
 func (r *rescue) beforeBlankDisks(h *instances.Host, ins *instances.Instance) *backups.Backup {
 	b := newest(backups.OfSource(r.rd, ins.ID))
-	if b == nil || ins.OperationID != "" || len(localDisks(r.rd, ins)) == 0 || inCeph(h, ins) {
+	if b == nil || ins.OperationID != "" || len(localDisks(r.rd, ins)) == 0 || h.KeepsDisksOf(ins) {
 		return nil
 	}
 	for op := range instances.OperationsOfInstance(r.rd, ins.ID) { // newest first
@@ -139,11 +139,6 @@ func (r *rescue) beforeBlankDisks(h *instances.Host, ins *instances.Instance) *b
 		}
 	}
 	return nil
-}
-
-// inCeph reports whether the local disks of an instance outlive its host.
-func inCeph(h *instances.Host, ins *instances.Instance) bool {
-	return len(h.PoolTraits()) > 0 && !ins.Encrypted()
 }
 
 func localDisks(rd state.Reader, ins *instances.Instance) []target.Disk {
@@ -255,7 +250,7 @@ func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances
 	switch {
 	case ins.Incomplete != nil:
 		item.Note = "it only moves, and stays off until its earlier restore or import is completed"
-	case len(local) > 0 && inCeph(h, ins):
+	case len(local) > 0 && h.KeepsDisksOf(ins):
 		// They may be newer than any backup, or gone with their pool. Only a person can tell.
 		err = conflict("its local disks are in Ceph: evacuate it if the pool has survived, or else %s", advice)
 	case m != nil:

@@ -80,6 +80,8 @@ var (
 	Placement = Endpoint{"placement", "placement", "/placement"}
 	Network   = Endpoint{"network", "neutron", "/network"} // clients append the version
 
+	LoadBalancer = Endpoint{"load-balancer", "octavia", "/load-balancer"}
+
 	// Clients look for the Block Storage service under either type.
 	BlockStorage = Endpoint{"block-storage", "cinder", "/volume/v3"}
 	VolumeV3     = Endpoint{"volumev3", "cinderv3", "/volume/v3"}

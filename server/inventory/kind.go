@@ -77,6 +77,7 @@ var kinds = []kind{
 	newKind("object", api.FateStays, ownObjects, nil),
 	newKind("bucket", api.FateStays, objects.BucketsOf, (*purge).bucket),
 
+	newKind("load-balancer", api.FateDeleted, networks.ProjectBalancers, nil),
 	newKind("floating-ip", api.FateDeleted, networks.ProjectFloatingIPs, nil),
 	newKind("router", api.FateDeleted, networks.ProjectRouters, nil),
 	newKind("nat-gateway", api.FateDeleted, ec2s.NATs, nil),

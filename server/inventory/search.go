@@ -145,6 +145,8 @@ func (s *search) deviceOf(p *networks.Port) bool {
 	switch {
 	case p.OfInstance:
 		found(s, "instance", instances.GetInstance(s.rd, structs.InstanceID(p.DeviceID)))
+	case p.BalancerID != "":
+		found(s, "load-balancer", networks.GetBalancer(s.rd, p.BalancerID))
 	case p.Managed():
 		found(s, "router", networks.GetRouter(s.rd, structs.RouterID(p.DeviceID)))
 		found(s, "floating-ip", networks.GetFloatingIP(s.rd, structs.FloatingIPID(p.DeviceID)))

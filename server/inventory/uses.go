@@ -86,12 +86,22 @@ func (s *search) instance(text string) {
 		found(s, "job", jobs.Get(s.rd, slot.Key))
 	}
 	s.inVPNs(func(v *authorities.VPN) bool { return v.InstanceID == id })
+	for _, p := range networks.DevicePorts(s.rd, text) {
+		for b := range networks.ProjectBalancers(s.rd, p.ProjectID) {
+			if b.Job == "" && slices.ContainsFunc(p.FixedIPs, b.HasMember) {
+				found(s, "load-balancer", b)
+			}
+		}
+	}
 }
 
 func (s *search) network(text string) {
 	id := structs.NetworkID(text)
 	s.behindPorts(networks.NetworkPorts(s.rd, id))
 	s.inJobNetworks(func(n jobs.Network) bool { return n.ID == id || n.FloatingFrom == id })
+	s.inVersions(func(_ *jobs.Version, g jobs.Group) bool {
+		return slices.ContainsFunc(g.Balancers, func(b jobs.Balancer) bool { return b.FloatingFrom == id })
+	})
 	s.inVPNs(func(v *authorities.VPN) bool { return v.NetworkID == id })
 	for subnet := range networks.NetworkSubnets(s.rd, id) {
 		s.inTemplates("subnetid", ec2s.ShortID("subnet", subnet.ID))

@@ -131,6 +131,9 @@ func (s *Service) Scale(ctx context.Context, caller policy.Caller, name, group s
 			return structs.Errorf(structs.KindInvalid, "invalid group %.80q (want one of %s)", group,
 				strings.Join(names, ", "))
 		}
+		if err := v.Groups[i].CheckMembers(count); err != nil {
+			return err
+		}
 		j := *old
 		j.Counts = slices.Clone(old.Counts) // it begins with the groups of the version
 		if j.Counts[i] = j.Counts[i].Scaled(count); count > old.Counts[i].Slots {

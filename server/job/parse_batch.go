@@ -19,7 +19,7 @@ func parseBatch(in scope, spec *api.GroupSpec, g *jobs.Group) {
 	}{
 		{"volume", "volumes/0", len(spec.Volumes) > 0}, {"check", "checks/0", len(spec.Checks) > 0},
 		{"budget", "budget", spec.Budget != nil}, {"update", "update", spec.Update != nil},
-		{"repair", "repair", spec.Repair != nil},
+		{"repair", "repair", spec.Repair != nil}, {"balancer", "balancers/0", len(spec.Balancers) > 0},
 	} {
 		if block.given {
 			in.add(block.path, "a batch job has no %s block", block.name)

@@ -29,7 +29,8 @@ func parseService(in scope, spec *api.GroupSpec, g *jobs.Group) {
 	}
 	g.Budget = parseBudget(in.only("budget"), cmp.Or(spec.Budget, &api.BudgetSpec{}), len(g.Volumes) > 0)
 	g.Backup = spec.Backup
-	g.Update = parseUpdate(in.only("update"), cmp.Or(spec.Update, &api.UpdateSpec{}))
+	parseBalancers(in, spec, g)
+	g.Update = parseUpdate(in.only("update"), cmp.Or(spec.Update, &api.UpdateSpec{}), g.Drain())
 	g.Repair = parseRepair(in.only("repair"), cmp.Or(spec.Repair, &api.RepairSpec{}))
 }
 
@@ -67,14 +68,14 @@ func parseBudget(in scope, spec *api.BudgetSpec, hasVolumes bool) jobs.Budget {
 	return b
 }
 
-func parseUpdate(in scope, spec *api.UpdateSpec) jobs.Update {
+func parseUpdate(in scope, spec *api.UpdateSpec, drain time.Duration) jobs.Update {
 	u := jobs.Update{Canary: in.number("canary", spec.Canary, 0, jobs.MaxSlots), AutoPromote: spec.AutoPromote,
 		AutoRevert:     *cmp.Or(spec.AutoRevert, new(true)),
 		MinHealthyTime: in.duration("min_healthy_time", spec.MinHealthyTime, 10*time.Second, 0, day/4)}
 	u.HealthyDeadline = in.duration("healthy_deadline", spec.HealthyDeadline, max(5*time.Minute, 2*u.MinHealthyTime),
 		time.Second, day/2)
 	u.ProgressDeadline = in.duration("progress_deadline", spec.ProgressDeadline,
-		max(30*time.Minute, 2*u.HealthyDeadline), time.Second, day)
+		min(day, max(30*time.Minute, 2*(u.HealthyDeadline+drain))), time.Second, day)
 	if u.HealthyDeadline <= u.MinHealthyTime {
 		in.add("healthy_deadline", "healthy_deadline %s is not longer than min_healthy_time %s",
 			brief(u.HealthyDeadline), brief(u.MinHealthyTime))
@@ -82,6 +83,10 @@ func parseUpdate(in scope, spec *api.UpdateSpec) jobs.Update {
 	if u.ProgressDeadline <= u.MinHealthyTime {
 		in.add("progress_deadline", "progress_deadline %s is not longer than min_healthy_time %s",
 			brief(u.ProgressDeadline), brief(u.MinHealthyTime))
+	}
+	if u.ProgressDeadline <= drain {
+		in.add("progress_deadline", "progress_deadline %s is not longer than the drain %s of a balancer",
+			brief(u.ProgressDeadline), brief(drain))
 	}
 	if u.AutoPromote && u.Canary == 0 {
 		in.add("auto_promote", "auto_promote needs a canary")

@@ -95,7 +95,10 @@ func (s *Service) rehearse(ctx context.Context, caller policy.Caller, sim *whati
 	for i := 0; i < len(sub.groups) && !sub.version.Batch; i++ {
 		r.Job.Counts[i].Extra = max(r.Job.Counts[i].Extra, sub.groups[i].extra)
 	}
-	if _, err := jobs.JobPut.Propose(ctx, sim, r); err != nil {
+	if _, err := jobs.JobPut.Propose(ctx, sim, r); structs.IsKind(err, structs.KindQuota) { // of its balancers
+		p.QuotaError = cmp.Or(p.QuotaError, err.Error())
+		return nil
+	} else if err != nil {
 		return err
 	}
 	j, run := jobs.Get(sim.State(), sub.job.Key), uint64(0)
@@ -120,6 +123,7 @@ func (s *Service) rehearse(ctx context.Context, caller policy.Caller, sim *whati
 			play.countHosts(before)
 		}
 	}
+	planBalancers(p, j, before, sim.State())
 	return nil
 }
 

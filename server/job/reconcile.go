@@ -18,7 +18,7 @@ import (
 const (
 	// healthyFor is the time after which the earlier repairs of an available slot are forgotten.
 	healthyFor = 10 * time.Minute
-	// lingerFor is the time between a slot's leaving DNS and the stop of its guest.
+	// lingerFor is the least time between a slot's leaving DNS and the stop of its guest.
 	lingerFor = 10 * time.Second
 	// maxReason limits the bytes of a reason, so that the updates of a turn fit into a log entry.
 	maxReason = 500
@@ -76,7 +76,7 @@ func (s situation) next() step {
 		return next
 	case s.Linger:
 		next := s.become(jobs.SlotChanging, "")
-		next.status.Linger = !s.elapsed(markOf("linger", s.Slot, 0), lingerFor)
+		next.status.Linger = !s.elapsed(markOf("linger", s.Slot, 0), max(lingerFor, s.GuestSpec(s.rd).Drain()))
 		return next
 	case s.Task >= jobs.TaskReplace || s.ins.VM == instances.VMSoftDeleted:
 		return s.retire()

@@ -256,6 +256,7 @@ func (n *names) resolve(in scope, spec *api.GroupSpec, g, was *jobs.Group) {
 		}
 		port.SecurityGroups = sorted(port.SecurityGroups)
 	}
+	n.resolveBalancers(in, spec, g, was)
 	for i := range g.Volumes {
 		g.Volumes[i].TypeID = structs.VolumeTypeID(n.volumeTypes.find(in.block("volume", i, g.Volumes[i].Name), "type",
 			"volume type", spec.Volumes[i].Type))

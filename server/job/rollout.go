@@ -380,6 +380,11 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 	if m.slot.Task == jobs.TaskReplace && m.slot.State != jobs.SlotBlocked { // fillSlot chooses its next version
 		return false
 	}
+	onlyReloads := c.Reloads && c.Task < jobs.TaskMove
+	if onlyReloads && m.status.Linger && m.slot.Task < jobs.TaskMove { // its balancers still drain it
+		o.room--
+		return true
+	}
 	// A change in service takes no budget, but its guest may fail its checks.
 	risky := c.Trial && !c.Disrupts() && len(o.group.Checks) > 0 && m.slot.State == jobs.SlotAvailable
 	if (risky && o.trials <= 0) || (c.Disrupts() && !o.budgets.Take(m.slot)) {
@@ -397,6 +402,10 @@ func (o *rollout) change(m member, c *jobs.Change) bool {
 	}
 	if c == m.update {
 		o.room, c.Trial = o.room-1, c.Trial || o.gated // a canary of an earlier version may need no change
+	}
+	if onlyReloads && m.slot.State == jobs.SlotAvailable && m.slot.Spec(o.rd).Drain() > 0 {
+		c = &jobs.Change{Slot: m.slot.Ref(), Drains: true}
+		c.Slot.Version = m.slot.Version
 	}
 	m.action, m.status = noAction, m.slot.Status // they were meant for the slot as it is
 	o.request.Changes, o.acted = append(o.request.Changes, *c), true

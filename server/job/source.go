@@ -114,7 +114,7 @@ func classOf(name string, was, is *jobs.Group) jobs.Class {
 		return classes["runner"]
 	case ofProgram, name == "key" && is.Template.Runner:
 		return classes["program"]
-	case name == "config_drive" && is.Template.Runner:
+	case name == "config_drive" && is.Template.Runner, block == "balancer":
 		return jobs.NoChange
 	}
 	if _, inner, ok := strings.Cut(rest, `".`); labelled && ok {

@@ -1,8 +1,12 @@
 package job
 
 import (
+	"cmp"
+	"strings"
+
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
@@ -39,4 +43,13 @@ func Status(rd state.Reader, j *jobs.Job) string {
 		return api.JobIdle
 	}
 	return api.JobAvailable
+}
+
+// DNSName returns the name of a group of a service on its first network, or "".
+func DNSName(rd state.Reader, j *jobs.Job, v *jobs.Version, g *jobs.Group) string {
+	if v.Batch || j.ExternalPorts || len(g.Networks) == 0 {
+		return ""
+	}
+	domain := strings.TrimSuffix(networks.GetNetwork(rd, g.Networks[0].ID).Domain(), ".")
+	return g.Name + "." + j.Job + ".job." + cmp.Or(domain, networks.DefaultDomain)
 }

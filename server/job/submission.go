@@ -103,6 +103,9 @@ func (s *Service) check(ctx context.Context, caller policy.Caller, rd state.Read
 			known := backupPolicies(rd, sub.job.ProjectID)
 			known.find(top.block("group", i, g.Name), "backup", "backup policy", g.Backup)
 		}
+		if err := s.checkBalancers(top.block("group", i, g.Name), rd, unprivileged(caller), g); err != nil {
+			return err
+		}
 		first := instanceOf(g, &jobs.Slot{Key: sub.job.Key, Group: g.Name})
 		_, err := s.Compute.PlanGroup(ctx, unprivileged(caller), rd, first, 1)
 		if structs.IsKind(err, structs.KindInvalid) {

@@ -200,11 +200,15 @@ func (t *turn) verdict(tasks []*task) (moves.DrainStatus, string) {
 		attached += min(1, int64(len(v.Hosts)))
 	}
 	failed := func(k *task) bool { return k.State == moves.Stays && (!k.Volume || t.drain.Volumes) }
+	balancers := instances.BalancersOn(t.rd, t.host.ID)
 	switch left := instances.GetHostUsage(t.rd, t.host.ID).Instances; {
 	case t.stop != "":
 		return moves.DrainCancelled, t.stop
 	case left > 0:
 		return moves.DrainIncomplete, fmt.Sprintf("host %s still has %s", t.host.Name, count(left, "instance"))
+	case len(balancers) > 0:
+		return moves.DrainIncomplete, fmt.Sprintf("host %s still has %s that no other host could take, such as %s",
+			t.host.Name, count(int64(len(balancers)), "load balancer"), balancers[0].ID)
 	case attached > 0:
 		return moves.DrainIncomplete, fmt.Sprintf("host %s still has the only copy of %s", t.host.Name,
 			count(attached, "attached volume"))

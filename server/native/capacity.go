@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -38,13 +39,13 @@ func (s *service) failover(r *httpapi.Request) (any, error) {
 	}
 	v := api.Failover{Index: f.Index, By: by, Survives: !f.Partial, Partial: f.Partial, Domains: []api.FailureDomain{}}
 	for _, d := range f.Domains {
-		domain := viewDomain(d)
+		domain := s.viewDomain(r.Core.Stale(), d)
 		v.Domains, v.Survives = append(v.Domains, domain), v.Survives && domain.Movable == len(d.Fates)
 	}
 	return v, nil
 }
 
-func viewDomain(d *whatif.Domain) api.FailureDomain {
+func (s *service) viewDomain(rd state.Reader, d *whatif.Domain) api.FailureDomain {
 	v := api.FailureDomain{Name: d.Name, Instances: []api.FailoverInstance{}}
 	counts := map[whatif.Verdict]*int{whatif.Movable: &v.Movable, whatif.NoRoom: &v.NoRoom,
 		whatif.DataUnreachable: &v.DataUnreachable, whatif.Blocked: &v.Blocked}
@@ -58,7 +59,7 @@ func viewDomain(d *whatif.Domain) api.FailureDomain {
 		}
 		v.Instances = append(v.Instances, api.FailoverInstance{ID: string(f.Instance.ID), Name: f.Instance.Name,
 			Verdict: string(f.Verdict), To: f.To, Filter: f.Filter, Reason: f.Reason, NeedsFencing: f.NeedsFencing,
-			LosesDisks: f.LosesDisks})
+			LosesDisks: f.LosesDisks, Restart: s.viewRestart(rd, &f)})
 	}
 	return v
 }

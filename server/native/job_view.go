@@ -49,7 +49,8 @@ func viewWholeJob(st state.Reader, j *jobs.Job) *api.Job {
 		}
 		v.Groups = append(v.Groups, api.JobGroup{Name: g.Name, Count: c.Target(), Extra: c.Extra,
 			Available: available[g.Name], Flavor: named.Flavor, FlavorID: string(g.Template.FlavorID),
-			Image: named.Image, ImageID: string(g.Template.ImageID)})
+			Image: named.Image, ImageID: string(g.Template.ImageID), DNSName: job.DNSName(st, j, version, g)})
+		v.Balancers = append(v.Balancers, job.Balancers(st, j.Key, g.Name)...)
 	}
 	return v
 }

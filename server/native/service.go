@@ -70,6 +70,8 @@ type Options struct {
 	LostObjects func(context.Context) ([]objectstore.LostObject, error)
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices
+	// ManualEvacuation says that the leader evacuates no instance by itself.
+	ManualEvacuation bool
 	// History answers /history; nil has no points. The caller runs it.
 	History *History
 	// Heartbeat is the interval of heartbeats in an idle event stream; 0 is 10 s.
@@ -97,7 +99,8 @@ func Services(o Options) []*httpapi.Service {
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
-		s.repairRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
+		s.repairRoutes(),
+		s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(), s.rolloutRoutes(),
 		s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
 		s.importRoutes(), s.exportRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes

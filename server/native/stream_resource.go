@@ -7,6 +7,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/balancer"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/volume"
@@ -15,7 +16,7 @@ import (
 // resourceTables are the tables in the stream whose entities belong to the OpenStack APIs. Those APIs decide
 // who sees them.
 var resourceTables = []string{"networks", "ports", "floating_ips", "routers", "security_groups", "images",
-	"volume_snapshots"}
+	"volume_snapshots", "balancers"}
 
 // resource returns the row of an entity of resourceTables, or nil if the caller does not see it. entity may
 // be nil.
@@ -36,6 +37,9 @@ func (f *feed) resource(st state.Reader, entity any) *api.ResourceRow {
 	case *networks.FloatingIP:
 		return row(string(v.ID), v.Address.String(), v.ProjectID, string(networks.FloatingIPStatus(st, v)), false,
 			n.FloatingIPs.Shows(st, c, v))
+	case *networks.Balancer:
+		return row(string(v.ID), v.Name, v.ProjectID, "", false,
+			c.Can(balancer.Balancers.Get, policy.Target{ProjectID: v.ProjectID}))
 	case *networks.Router:
 		return row(string(v.ID), v.Name, v.ProjectID, "ACTIVE", false, n.Routers.Shows(st, c, v))
 	case *networks.SecurityGroup:

@@ -335,6 +335,14 @@ func ownProject(caller policy.Caller, p *structs.ProjectID) error {
 	return nil
 }
 
+// Allow completes and checks a resource that a command of another service creates. It needs its project.
+func (c *Collection[ID, T, S]) Allow(rd state.Reader, caller policy.Caller, spec *S, given ...string) error {
+	item := Creation[S]{Spec: *spec, Given: given}
+	err := c.allowCreate(rd, caller, &item)
+	*spec = item.Spec
+	return err
+}
+
 func (c *Collection[ID, T, S]) allowCreate(rd state.Reader, caller policy.Caller, item *Creation[S]) error {
 	v := c.kind.record(&item.Spec)
 	if c.kind.parent != nil {

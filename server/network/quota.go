@@ -57,7 +57,13 @@ func (s *Service) SetQuota(ctx context.Context, caller policy.Caller, p structs.
 			return nil, invalid("HTTPBadRequest", "Unrecognized attribute(s) '%s' (want some of %s)", name,
 				strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		}
-		if slices.Contains(networks.AbsentQuotas, name) && !settings.Reached(s.core.Stale(), fsm.FormatCertificates) {
+		needs := fsm.FormatFirst
+		if slices.Contains(networks.AbsentQuotas, name) {
+			needs = fsm.FormatCertificates
+		} else if name == networks.QuotaBalancer {
+			needs = fsm.FormatOwners
+		}
+		if needs > fsm.FormatFirst && !settings.Reached(s.core.Stale(), needs) {
 			return nil, invalidInput("the quota %s can be set after every server is upgraded.", name)
 		}
 		if limits[name] < -1 {

@@ -9,6 +9,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
 	"github.com/kilonova-cloud/kilonova/server/aws/ec2"
 	s3api "github.com/kilonova-cloud/kilonova/server/aws/s3/api"
+	"github.com/kilonova-cloud/kilonova/server/balancer"
+	balancerapi "github.com/kilonova-cloud/kilonova/server/balancer/api"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	computeapi "github.com/kilonova-cloud/kilonova/server/compute/api"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -61,6 +63,7 @@ func Services(p Parts) []*httpapi.Service {
 	}
 	if p.Network != nil {
 		all = append(all, networkapi.Services(p.Network)...)
+		all = append(all, balancerapi.Services(balancer.New(p.Core, p.Network))...)
 	} else {
 		p.Native.External = append(p.Native.External, "Neutron")
 	}

@@ -42,6 +42,9 @@ type Client struct {
 	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk
 	// (not with `hyperv`).
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
+	// The directory in which libvirt and QEMU look for certificates, usually `/etc/pki`. The agent keeps those of
+	// [live migration](live-migration.md#certificates) there. It needs `tls.auto`. `kilonova init` and `join` set it.
+	MigrationPKIDir string `hcl:"migration_pki_dir,optional" unset:"none"`
 	// After a reboot of this machine, start the guests of ACTIVE instances again. Nova does
 	// not by default.
 	ResumeGuests bool `hcl:"resume_guests_state_on_host_boot,optional" default:"true"`
@@ -217,6 +220,10 @@ func (r *resolver) client() {
 		c.StateDir = filepath.Join(r.config.DataDir, "client")
 	} else if c.Enabled && r.absolute("client.state_dir", c.StateDir) {
 		r.writable("client.state_dir", c.StateDir)
+	}
+	if dir := c.MigrationPKIDir; dir != "" && r.absolute("client.migration_pki_dir", dir) && c.Enabled &&
+		!slices.Contains(c.Drivers, "libvirt") {
+		r.errorf("client.migration_pki_dir", "only the driver libvirt has such certificates")
 	}
 	if f := configdrive.Format(c.ConfigDriveFormat); f != configdrive.ISO9660 && f != configdrive.VFAT {
 		r.errorf("client.config_drive_format", `invalid format %q (want "iso9660" or "vfat")`, f)

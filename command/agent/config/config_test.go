@@ -39,7 +39,8 @@ func TestFullFixtureSetsEverySetting(t *testing.T) {
 		set[withoutLabels(path)] = true
 	}
 	eachSetting("", reflect.ValueOf(l.config).Elem(), func(path string, _ reflect.StructField, _ reflect.Value) {
-		require.True(t, set[withoutLabels(path)] || path == "client.hosts", // conflicts with simulated_hosts
+		conflicts := path == "client.hosts" || path == "client.migration_pki_dir" // with simulated_hosts and tls.rpc
+		require.True(t, set[withoutLabels(path)] || conflicts,
 			"testdata/full.hcl does not set %s: add it with a value that is not the default", path)
 	})
 }
@@ -74,7 +75,7 @@ func TestFullFixtureReachesTheConfig(t *testing.T) {
 	// What the fixture cannot tell apart: roles that -dev has too, what no setting says, and settings
 	// that conflict with others.
 	require.ElementsMatch(t, []string{"server.enabled", "client.enabled", "temp_data_dir",
-		"client.hosts", "tls.auto", "telemetry.token_file", "server.backup.local"},
+		"client.hosts", "tls.auto", "telemetry.token_file", "server.backup.local", "client.migration_pki_dir"},
 		except(same, "tls.verify_server_hostname"))
 	require.Equal(t, "server.north.kilonova", conf.ServerName())
 	require.Equal(t, []string{"-v"}, conf.Plugin("acme").Args)

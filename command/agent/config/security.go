@@ -67,6 +67,9 @@ func (r *resolver) autoTLS() {
 	if t.Auto && t.RPC {
 		r.errorf("tls.auto", "conflicts with tls.rpc, which uses your own certificates (want only one of them)")
 	}
+	if c.Client.MigrationPKIDir != "" && t.RPC {
+		r.errorf("client.migration_pki_dir", "only a cluster with tls.auto issues certificates (want your own there)")
+	}
 	if c.JoinToken != "" && !t.Auto {
 		r.notef("join_token is not used without tls.auto")
 	}

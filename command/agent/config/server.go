@@ -58,8 +58,8 @@ type Server struct {
 	// Absolute path of the [root key](secrets.md), which encrypts the log and the snapshots. The agent
 	// creates and replaces the file. On another device than `data_dir`, it protects a stolen disk.
 	RootKeyFile string `hcl:"root_key_file,optional" unset:"server/root-key in data_dir"`
-	// The leader evacuates instances with `on_partition = stop` from hosts that are down. They lose
-	// the data on their local disks. It is the same on every server.
+	// The leader [evacuates instances](fencing.md#automatic-evacuation) from hosts that are down. `false` turns that
+	// off for all of them. It is the same on every server.
 	AutoEvacuate bool `hcl:"auto_evacuate,optional" default:"true"`
 	// How often Raft checks whether a snapshot is due.
 	RaftSnapshotInterval time.Duration `hcl:"raft_snapshot_interval,optional" unset:"5s, or 2m with a threshold" min:"5s"`
@@ -181,6 +181,9 @@ type Scheduler struct {
 	// Default for new instances: `keep` or `stop` the guest when its host's lease ends. See
 	// [Fencing](fencing.md).
 	OnPartition string `hcl:"on_partition,optional" unset:"keep" reload:"true"`
+	// Start the instances of a fenced host on other hosts, if all their disks survive. `kilonova init` sets it for a
+	// new cloud. See [Fencing](fencing.md#instances-that-come-back).
+	RestartAfterFence *bool `hcl:"restart_after_fence,optional" unset:"false" reload:"true"`
 	// Names by which flavors ask for PCI devices, for example
 	// `{ gpu = "vendor_id=10de,product_id=1db4" }`. Nova's `[pci]alias`. See
 	// [Placement inside hosts](placement.md).

@@ -97,7 +97,7 @@ func NeedsOf(c *config.Config) Needs {
 		case "kilonova-host":
 			return !amongHosts || p != VXLAN && !c.Client.Volumes.Enabled
 		}
-		return !amongHosts || err != nil
+		return !amongHosts || (err != nil && c.Client.MigrationPKIDir == "")
 	})
 	return n
 }

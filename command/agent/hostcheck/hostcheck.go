@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/network"
+	"github.com/kilonova-cloud/kilonova/client/network/haproxy"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
+	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -34,7 +36,7 @@ type Checker struct {
 // Local runs the checks that need no other machine.
 func (c *Checker) Local(ctx context.Context) (checks []driver.HostCheck) {
 	if c.Network != nil {
-		checks = c.Network()
+		checks = append(c.Network(), haproxy.Check())
 	}
 	for i := range checks {
 		if b := &checks[i]; b.Name == network.CheckBridge && !b.Passed {
@@ -48,7 +50,7 @@ func (c *Checker) Local(ctx context.Context) (checks []driver.HostCheck) {
 	return append(checks, checkDataDir(c.Config.DataDir))
 }
 
-// Remote runs the checks of ports and of the clock.
+// Remote runs the checks that need other machines.
 func (c *Checker) Remote(ctx context.Context) []driver.HostCheck {
 	servers := c.Servers()
 	var peers []instances.HostPeer
@@ -67,7 +69,11 @@ func (c *Checker) Remote(ctx context.Context) []driver.HostCheck {
 			break
 		}
 	}
-	return []driver.HostCheck{c.checkPorts(ctx, servers, peers), c.checkClock(against, synchronized())}
+	checks := []driver.HostCheck{c.checkPorts(ctx, servers, peers), c.checkClock(against, synchronized())}
+	if dir := c.Config.Client.MigrationPKIDir; dir != "" {
+		checks = append(checks, checkMigration(ctx, membership.MigrationDir(dir)))
+	}
+	return checks
 }
 
 // timeout limits the wait for an answer of another machine.

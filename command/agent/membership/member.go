@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // Config configures a Member.
@@ -106,6 +107,10 @@ func (m *Member) Register(r *rpc.Server, pool *rpc.Pool, self string, server *cl
 	rpc.Authorize(r, "Member.Sync", m.maySync)
 	if m.authority != nil {
 		rpc.HandleJoin(r, m.rpcJoin)
+		rpc.Handle(r, "Member.CertifyMigration", rpc.AnyAgent, m.rpcCertifyMigration)
+		cluster.AllowHost(server, "Member.CertifyMigration", func(r *migrationRequest) structs.HostID {
+			return r.HostID
+		})
 	}
 }
 

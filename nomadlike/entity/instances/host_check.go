@@ -3,6 +3,7 @@ package instances
 import (
 	"net/netip"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -26,6 +27,9 @@ const (
 	CheckPhysical = "physical" // looks for the bridge of a physical network
 )
 
+// CheckHAProxy is the name of the check without which a host takes no load balancers.
+const CheckHAProxy = "haproxy"
+
 // FailedCheck is something that a host needs and lacks.
 type FailedCheck struct {
 	Name   string  `codec:"n"`
@@ -47,6 +51,19 @@ func (h *Host) Blocking(a Ability) *FailedCheck {
 		}
 	}
 	return nil
+}
+
+// BlockingNetworks returns a failed check that keeps the host from one of the networks, or nil.
+func (h *Host) BlockingNetworks(all []*networks.Network) *FailedCheck {
+	if len(h.FailedChecks) == 0 {
+		return nil
+	}
+	for _, n := range all {
+		if c := h.Blocking(AbilityPhysical(n.PhysicalNetwork)); c != nil {
+			return c
+		}
+	}
+	return h.Blocking(AbilityNetworks)
 }
 
 // HostPeersRequest is the message of Host.Peers. A server may leave HostID empty.

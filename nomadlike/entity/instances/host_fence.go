@@ -35,6 +35,14 @@ type StopList struct {
 	Instances []structs.InstanceID `codec:"i"` // sorted
 }
 
+// StopListRequest is the message of Client.StopList. The answer confirms that the host's driver follows a list that is
+// at least as new, and that has the instance.
+type StopListRequest struct {
+	HostID     structs.HostID     `codec:"h"`
+	InstanceID structs.InstanceID `codec:"i"`
+	List       StopList           `codec:"l"`
+}
+
 // StopClaims iterates over a host's claims for instances with the policy PartitionStop.
 func StopClaims(r state.Reader, id structs.HostID) iter.Seq[*Claim] {
 	return claimTable.Scan(r, "stop", string(id))
@@ -74,6 +82,12 @@ func (h *Host) CheckFenceable() error {
 
 // StopsGuests reports whether the host can be relied on to stop the guests of its StopList.
 func (h *Host) StopsGuests() bool { return h.SelfFences && h.DriverHealthy }
+
+// HasLocalDisks reports whether the instance has a local root disk or ephemeral disks.
+func (i *Instance) HasLocalDisks() bool { return !i.Flavor.RootOnVolume || len(i.EphemeralDisks()) > 0 }
+
+// KeepsDisksOf reports whether the local disks of an instance outlive the host, because they are in Ceph.
+func (h *Host) KeepsDisksOf(ins *Instance) bool { return len(h.PoolTraits()) > 0 && !ins.Encrypted() }
 
 // PoolTraits returns the traits that name the pools of Ceph in which the host keeps local disks. These outlast it.
 func (h *Host) PoolTraits() []string {

@@ -184,7 +184,7 @@ type Instance struct {
 	Cleanup bool `codec:"clean"`
 	// AlsoOn is a second host of which Cleanup speaks.
 	AlsoOn structs.HostID `codec:"also,omitempty"`
-	// StopOnPartition selects PartitionStop. It never changes.
+	// StopOnPartition selects PartitionStop. Only commands.PartitionSet changes it.
 	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
 	// BackupGeneration is the generation that the instance had in a restored backup, or nil if it
 	// has not been placed since. The value is constant.

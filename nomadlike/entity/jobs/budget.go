@@ -19,10 +19,12 @@ type Change struct {
 	Wish  Wish              `codec:"w,omitempty"` // that it fulfils
 	// Reloads says that the guest gets another program, and is out of service until it runs that.
 	Reloads bool `codec:"rl,omitempty" since:"16"`
+	// Drains only takes the slot out of its balancers, ahead of a change with Reloads.
+	Drains bool `codec:"dr,omitempty" since:"16"`
 }
 
 // Disrupts reports whether the change takes its slot out of service, and so needs room in the budget.
-func (c *Change) Disrupts() bool { return c.Task >= TaskMove || c.Reloads }
+func (c *Change) Disrupts() bool { return c.Task >= TaskMove || c.Reloads || c.Drains }
 
 // AdvanceRequest has the leader's decisions about the groups of a service. It has no effect unless the job
 // and its deployment still have these ModifyIndexes.
@@ -93,12 +95,14 @@ func (c *Change) apply(tx *state.Txn, s *Slot) {
 	if s.Wish <= c.Wish {
 		s.Wish = NoWish
 	}
-	if c.Task >= TaskMove {
+	if c.Task >= TaskMove || c.Drains {
 		s.Linger = s.lingers()
 		s.State, s.Reason, s.Guest = SlotChanging, "", GuestOff
 	} else if c.Reloads && s.Guest != GuestOff {
 		s.State, s.Reason = SlotStarting, ""
 		s.Guest = GuestRunning
+	} else if c.Reloads && s.Task < TaskMove {
+		s.Linger = false // it was drained
 	}
 	if c.Task >= TaskUpdate {
 		s.Restarts, s.Repairs = 0, 0

@@ -140,6 +140,7 @@ func decide(tx *state.Txn, old *Job, v *Verdict, now structs.Time) {
 			putJob(tx, &j)
 		}
 		releaseFloatingIPs(tx, &j, stable)
+		alignBalancers(tx, &j)
 	}
 }
 

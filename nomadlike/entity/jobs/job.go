@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -168,12 +169,16 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 		return fsm.None{}, startRun(tx, j, &Run{CreatedAt: j.UpdatedAt})
 	}
 	putJob(tx, j)
+	if j.Goal == Running && (r.Submit || r.Version != nil) {
+		return fsm.None{}, createBalancers(tx, j)
+	}
 	return fsm.None{}, nil
 }
 
 // putJob stores a job, and makes its slots follow.
 func putJob(tx *state.Txn, j *Job) {
 	jobTable.Put(tx, j)
+	alignBalancers(tx, j)
 	for s := range Slots(tx, j.Key) {
 		align(tx, j, *s)
 	}
@@ -250,8 +255,7 @@ func init() { identities.OnProjectDelete(dropProject) }
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	for j := range OfProject(tx, id) {
 		for s := range Slots(tx, j.Key) {
-			setMembers(tx, s, nil)
-			slotTable.Delete(tx, s.id()...)
+			deleteSlot(tx, s)
 		}
 		deleteJob(tx, j.Key)
 	}
@@ -262,6 +266,9 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 }
 
 func deleteJob(tx *state.Txn, k Key) {
+	for _, b := range slices.Collect(networks.JobBalancers(tx, k.ProjectID, k.Job)) {
+		deleteBalancer(tx, b, b.UpdatedAt)
+	}
 	for v := range Versions(tx, k) {
 		deleteVersion(tx, v)
 	}

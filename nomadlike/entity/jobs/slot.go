@@ -241,17 +241,27 @@ func putSlot(tx *state.Txn, s *Slot) {
 	}
 	s.Corrects = s.Corrects && s.Task != NoTask && s.InstanceID != ""
 	slotTable.Put(tx, s)
-	if g := s.Spec(tx); g != nil && s.Run == 0 {
-		setMembers(tx, s, g)
+	if s.Run == 0 {
+		setMembers(tx, s, s.Spec(tx))
 	}
 }
 
-// setMembers gives the ports of a slot's instance their part in a group. With nil they have no part.
+// deleteSlot removes a slot from its job and its group.
+func deleteSlot(tx *state.Txn, s *Slot) {
+	setMembers(tx, s, nil)
+	slotTable.Delete(tx, s.id()...)
+}
+
+// setMembers gives the ports of a slot's instance their part in a group and its balancers. With nil they have no part.
 func setMembers(tx *state.Txn, s *Slot, g *Group) {
+	admits := balance(tx, s, g)
 	for i, id := range s.Ports {
 		var m *networks.Member
 		if g != nil {
 			m = &networks.Member{Name: s.Group + "." + s.Job, Rank: s.rank()}
+		}
+		if g != nil && i == 0 {
+			m.Admits = admits
 		}
 		if g != nil && i == 0 && len(g.Checks) > 0 {
 			m.Checks, m.Boot, m.Verdict = g.Checks, s.Health.Boot, s.Health.Verdict

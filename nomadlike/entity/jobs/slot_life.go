@@ -31,7 +31,7 @@ func align(tx *state.Txn, j *Job, s Slot) {
 	case s.InstanceID == "" && (j.DeletesVolumes() && len(s.Volumes) > 0 || !kept && j.ExternalPorts && !s.Released):
 		s.Status = Status{State: SlotChanging, Task: TaskRetire, Repairs: s.Repairs, End: s.End, Failure: s.Failure}
 	case s.InstanceID == "" && (j.Goal == Purged || s.Run == 0 && !kept && len(s.Volumes) == 0):
-		slotTable.Delete(tx, s.id()...)
+		deleteSlot(tx, &s)
 		return
 	case s.InstanceID == "" && s.Run > 0:
 		s.endInRun()

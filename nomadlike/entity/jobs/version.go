@@ -84,6 +84,8 @@ type Group struct {
 	Program *Program `codec:"prog,omitempty" since:"16" json:",omitempty"`
 	// Backup names a backup policy of the project that covers the group's instances.
 	Backup string `codec:"bak,omitempty" since:"16" json:",omitempty"`
+	// Balancers are those of a service.
+	Balancers []Balancer `codec:"lb,omitempty" since:"16" json:",omitempty"`
 }
 
 // NeedsOfHost returns what the group needs of a host beyond running its guests, or "".
@@ -91,6 +93,8 @@ func (g *Group) NeedsOfHost() string {
 	switch {
 	case g.Program != nil:
 		return "the commands and files of jobs"
+	case len(g.Balancers) > 0:
+		return "the balancers of jobs"
 	case len(g.Checks) > 0:
 		return "the checks of jobs"
 	case g.Batch.RequireResult:
@@ -102,7 +106,7 @@ func (g *Group) NeedsOfHost() string {
 // HostFormat returns the oldest log format whose agents have what NeedsOfHost names, or 0.
 func (g *Group) HostFormat() fsm.Format {
 	switch {
-	case g.Program != nil:
+	case g.Program != nil || len(g.Balancers) > 0:
 		return fsm.FormatOwners
 	case g.NeedsOfHost() != "":
 		return fsm.FormatJobs

@@ -49,6 +49,12 @@ func (a *Agent) Carries(n *Network) bool {
 	return n.Type != TypeVXLAN || a.Tunnel.IsValid()
 }
 
+// CanRoute reports whether an agent, which may be nil, is enabled, has routers and carries all the networks.
+func (a *Agent) CanRoute(all []*Network) bool {
+	return a != nil && !a.AdminDown && !a.OnlySwitches() &&
+		!slices.ContainsFunc(all, func(n *Network) bool { return n == nil || !a.Carries(n) })
+}
+
 // Refuses returns why the host cannot connect a port to the network; "" if it can.
 func (a *Agent) Refuses(n *Network) string {
 	switch {

@@ -93,6 +93,8 @@ type PortReport struct {
 	Status     PortStatus     `codec:"s"`
 	// Arrived says that a migrated guest has begun to send on the host's inactive binding.
 	Arrived bool `codec:"a,omitempty" since:"3,drop"`
+	// Balancer is set for the port of a balancer, once the host has tried to start it.
+	Balancer *BalancerReport `codec:"lb,omitempty" since:"16,drop"`
 }
 
 // PortReportRequest reports which ports a host has connected.
@@ -114,6 +116,9 @@ func Reported(r state.Reader, host structs.HostID, report PortReport) bool {
 	if p == nil {
 		return true
 	}
+	if report.hasBalancerNews(r, host, p) {
+		return false
+	}
 	b := p.BindingTo(host)
 	if b != nil && b != &p.Binding && report.activates(b) {
 		return false
@@ -128,6 +133,10 @@ func ReportPorts(tx *state.Txn, host structs.HostID, reports []PortReport, now s
 		old := GetPort(tx, report.PortID)
 		if old == nil {
 			continue
+		}
+		if report.hasBalancerNews(tx, host, old) {
+			balancerStateTable.Put(tx, &BalancerState{ID: old.BalancerID, Generation: report.Generation,
+				Report: *report.Balancer})
 		}
 		p := old.Copy()
 		if i := findBinding(p, host); i >= 0 && p.Others[i].Generation == report.Generation {
@@ -204,6 +213,9 @@ var BindingCreate = fsm.RegisterOnce(127, "port-binding-create",
 		old := GetPort(tx, r.PortID)
 		if old == nil {
 			return nil, portNotFound(r.PortID)
+		}
+		if old.BalancerID != "" {
+			return nil, old.inBalancer()
 		}
 		if old.Binding.HostID == r.HostID || findBinding(old, r.HostID) >= 0 {
 			return nil, errorf(ReasonBindingExists, "Binding for port %s on host %s already exists.", r.PortID,

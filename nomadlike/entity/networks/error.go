@@ -81,7 +81,7 @@ func kindOf(r Reason) structs.Kind {
 		return structs.KindNotFound
 	case r == ReasonOverQuota:
 		return structs.KindQuota
-	case r == ReasonNoNetwork:
+	case r == ReasonNoNetwork || r == ReasonNoBalancerHost:
 		return structs.KindUnavailable
 	case slices.Contains(invalid, r):
 		return structs.KindInvalid

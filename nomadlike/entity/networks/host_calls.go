@@ -26,4 +26,6 @@ type PortWiring struct {
 	Detached bool   `codec:"det,omitempty"` // no guest uses the device
 	// Incomplete says which services or routers of the port's network the host could not build.
 	Incomplete string `codec:"inc,omitempty"`
+	// Listeners has the traffic of a balancer's port, by the ids of its listeners.
+	Listeners map[string]ListenerStats `codec:"lb,omitempty"`
 }

@@ -70,6 +70,8 @@ type HostPort struct {
 	Limits   *Limits `codec:"qos,omitempty"`    // nil without any
 	Trunk    bool    `codec:"trunk,omitempty"`  // the port is the parent of a trunk
 	Parent   *Parent `codec:"parent,omitempty"` // of a subport, which has no tap device of its own
+	// Balancer is set if a load balancer has the port, in place of an instance.
+	Balancer *HostBalancer `codec:"lb,omitempty"`
 
 	// Order, Tag and FloatingIPs are for the metadata of the instance.
 	Order       int          `codec:"ord,omitempty"` // among the interfaces of the instance
@@ -77,8 +79,13 @@ type HostPort struct {
 	FloatingIPs []netip.Addr `codec:"fips,omitempty"`
 }
 
-// Device returns the name of the tap device of a port.
-func (p *HostPort) Device() string { return DeviceName(p.ID) }
+// Device returns the name of the tap device of a port, or of the device that leads to its balancer.
+func (p *HostPort) Device() string {
+	if p.Balancer != nil {
+		return BalancerDevicePrefix + string(p.ID)[:11]
+	}
+	return DeviceName(p.ID)
+}
 
 // DeviceName returns the name of the tap device of a port: tap and the first 11 characters of its
 // id, as in Neutron.
@@ -277,16 +284,22 @@ func (b *viewBuilder) addPort(h *HostNetwork, p *Port) {
 type portExtras struct {
 	floatingIPs []netip.Addr
 	limits      *Limits
+	balancer    *HostBalancer
 }
 
 func extrasOf(r state.Reader, p *Port) portExtras {
-	return portExtras{floatingIPs: floatingAddresses(r, p.ID), limits: qosLimits(r, qosPolicyOf(r, p))}
+	return portExtras{floatingIPs: floatingAddresses(r, p.ID), limits: qosLimits(r, qosPolicyOf(r, p)),
+		balancer: hostBalancer(r, p)}
 }
 
 // onHost returns the port as a host with a binding sees it.
 func (p *Port) onHost(host structs.HostID, x portExtras) HostPort {
 	down := p.AdminDown || p.Parent != nil && p.Parent.AdminDown
-	return HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: structs.InstanceID(p.DeviceID),
+	instance := structs.InstanceID(p.DeviceID)
+	if x.balancer != nil {
+		instance = ""
+	}
+	return HostPort{ID: p.ID, ProjectID: p.ProjectID, InstanceID: instance, Balancer: x.balancer,
 		Generation: p.BindingTo(host).Generation, MAC: p.MAC, AdminDown: down, FixedIPs: p.FixedIPs,
 		AddressPairs: p.AddressPairs, Groups: p.Groups, NoSecurity: p.NoSecurity, DHCPOptions: p.DHCPOptions,
 		Hostname: p.HostName(), Inactive: p.Binding.HostID != host, Order: p.Order, Tag: p.Tag,

@@ -34,6 +34,7 @@ type viewTables struct {
 	agents      state.Follower[Agent]
 	drops       state.Follower[ProviderRule]
 	qos         state.Follower[QoSPolicy]
+	balancers   state.Follower[Balancer]
 }
 
 type cursorSet map[*ViewCursor]bool
@@ -42,7 +43,7 @@ type cursorSet map[*ViewCursor]bool
 func ConcernsViews(c state.Change) bool {
 	switch cmp.Or(c.After, c.Before).(type) {
 	case *Port, *Network, *Subnet, *SecurityGroup, *SecurityGroupRule, *Router, *FloatingIP, *Agent,
-		*ProviderRule, *QoSPolicy:
+		*ProviderRule, *QoSPolicy, *Balancer:
 		return true
 	}
 	return false
@@ -68,7 +69,11 @@ func (c *ViewCache) Advance(r state.Reader) {
 			u.ownPorts(NetworkPorts(r, now.ID))
 		}
 	})
-	follow(r, subnetTable, &c.seen.subnets, each(func(s *Subnet) { u.network(s.NetworkID) }))
+	follow(r, subnetTable, &c.seen.subnets, each(func(s *Subnet) {
+		u.network(s.NetworkID)
+		u.balancersIn(s.ID)
+	}))
+	follow(r, balancerTable, &c.seen.balancers, each(u.balancer))
 	follow(r, groupTable, &c.seen.groups, each(func(g *SecurityGroup) { u.group(g.ID) }))
 	follow(r, ruleTable, &c.seen.rules, each(func(v *SecurityGroupRule) { u.group(v.GroupID) }))
 	follow(r, routerTable, &c.seen.routers, each(u.router))
@@ -93,6 +98,7 @@ func (c *ViewCache) begin(r state.Reader) {
 	agentTable.Changes(r, &c.seen.agents)
 	providerRuleTable.Changes(r, &c.seen.drops)
 	qosPolicyTable.Changes(r, &c.seen.qos)
+	balancerTable.Changes(r, &c.seen.balancers)
 }
 
 func follow[T any](r state.Reader, t *state.Table[T], f *state.Follower[T], changed func(old, now *T)) {
@@ -136,6 +142,11 @@ func (u *cacheUpdate) port(old, now *Port) {
 		}
 		u.ownPort(p, cmp.Or(old, p))
 		u.floatingIPsOf(p)
+		if old == nil || now == nil || !slices.Equal(old.FixedIPs, now.FixedIPs) || old.router() != now.router() {
+			for _, ip := range p.FixedIPs {
+				u.balancersIn(ip.SubnetID)
+			}
+		}
 	})(old, now)
 	if old != nil && now != nil && old.NetworkID != now.NetworkID { // only after a restore
 		u.peer(old, nil)
@@ -169,6 +180,20 @@ func (u *cacheUpdate) ownPort(p, known *Port) {
 	notify(&p.Binding)
 	for i := range p.Others {
 		notify(&p.Others[i])
+	}
+}
+
+// balancer notifies the host of a balancer, which may be deleted.
+func (u *cacheUpdate) balancer(b *Balancer) {
+	if p := GetPort(u.r, b.PortID); p != nil {
+		u.ownPort(p, p)
+	}
+}
+
+// balancersIn notifies the hosts of the balancers whose members depend on the addresses in a subnet.
+func (u *cacheUpdate) balancersIn(id structs.SubnetID) {
+	for b := range balancerTable.Scan(u.r, "subnet", string(id)) {
+		u.balancer(b)
 	}
 }
 

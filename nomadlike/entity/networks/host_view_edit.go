@@ -42,7 +42,8 @@ func samePort(a, b *HostPort) bool {
 		slices.Equal(a.FixedIPs, b.FixedIPs) && slices.Equal(a.AddressPairs, b.AddressPairs) &&
 		slices.Equal(a.Groups, b.Groups) && slices.Equal(a.DHCPOptions, b.DHCPOptions) &&
 		slices.Equal(a.FloatingIPs, b.FloatingIPs) && a.Member.equal(b.Member) && samePointee(a.Limits, b.Limits) &&
-		a.Trunk == b.Trunk && samePointee(a.Parent, b.Parent)
+		a.Trunk == b.Trunk && samePointee(a.Parent, b.Parent) &&
+		(a.Balancer == b.Balancer || deepEqual(a.Balancer, b.Balancer))
 }
 
 func sameRemote(a, b *RemotePort) bool {

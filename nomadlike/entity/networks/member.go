@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -17,6 +18,14 @@ type Member struct {
 	Checks  []Check `codec:"c,omitempty"`
 	Boot    uint64  `codec:"b,omitempty"`
 	Verdict Verdict `codec:"v,omitempty"`
+	// Admits has the VIPs of the group's balancers, each with the port that it may connect to.
+	Admits []Admission `codec:"lb,omitempty" since:"16"`
+}
+
+// Admission lets an address connect to a TCP port of a guest, whatever its security groups say.
+type Admission struct {
+	From netip.Addr `codec:"f"`
+	Port int        `codec:"p"`
 }
 
 // Checked reports whether the port has checks. m may be nil.
@@ -24,7 +33,7 @@ func (m *Member) Checked() bool { return m != nil && len(m.Checks) > 0 }
 
 func (m *Member) equal(o *Member) bool {
 	return m == o || m != nil && o != nil && m.Name == o.Name && m.Rank == o.Rank && m.Boot == o.Boot &&
-		m.Verdict == o.Verdict && slices.Equal(m.Checks, o.Checks)
+		m.Verdict == o.Verdict && slices.Equal(m.Checks, o.Checks) && slices.Equal(m.Admits, o.Admits)
 }
 
 // Rank orders the members of a group. Its name stands for those with the highest rank, but never for RankNone.

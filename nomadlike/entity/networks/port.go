@@ -99,6 +99,9 @@ type Port struct {
 	// OwnMAC is the port's address while MAC is that of the bare metal machine of Binding.
 	OwnMAC string `codec:"omac,omitempty" since:"15"`
 
+	// BalancerID is set on the port of a load balancer.
+	BalancerID structs.BalancerID `codec:"lb,omitempty" since:"16"`
+
 	// Deleted marks a port that was deleted while a guest has its interface. Users no longer see
 	// it, and it has no addresses and passes no packets. It stays bound until it is detached, because
 	// the guest can neither resume nor migrate without the tap device.
@@ -145,8 +148,10 @@ func (p *Port) router() bool {
 // and remove such ports.
 func (p *Port) ServesDevice() bool { return p.router() || p.DeviceOwner == OwnerFloatingIP }
 
-// Managed reports whether the port comes and goes with a router, a floating IP or the DHCP service.
-func (p *Port) Managed() bool { return p.ServesDevice() || p.ID == ServicePortID(p.NetworkID) }
+// Managed reports whether the port belongs to a router, a floating IP, a balancer or the DHCP service.
+func (p *Port) Managed() bool {
+	return p.ServesDevice() || p.BalancerID != "" || p.ID == ServicePortID(p.NetworkID)
+}
 
 // describeOwner names the device of a port for error messages.
 func describeOwner(owner string) string {
@@ -331,6 +336,7 @@ func CreatePorts(tx *state.Txn, specs []PortSpec, now structs.Time) ([]*Port, er
 
 func createPort(tx *state.Txn, spec *PortSpec, now structs.Time) (*Port, error) {
 	p := &spec.Port
+	p.BalancerID = "" // only takePort sets it
 	n := GetNetwork(tx, p.NetworkID)
 	if n == nil {
 		return nil, networkNotFound(p.NetworkID)
@@ -415,7 +421,7 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		p.Binding.Host != old.Binding.Host):
 		return nil, old.inTrunk()
 	}
-	if err := checkPortRecord(tx, old, p); err != nil {
+	if err := cmp.Or(checkBalancerPort(old, p), checkPortRecord(tx, old, p)); err != nil {
 		return nil, err
 	}
 	if !strings.EqualFold(p.MAC, old.MAC) {
@@ -431,7 +437,7 @@ func UpdatePort(tx *state.Txn, r *PortUpdateRequest) (*Port, error) {
 		if err := chooseAddresses(tx, p, old.FixedIPs); err != nil {
 			return nil, err
 		}
-		if err := cmp.Or(checkServiceAddresses(old, p), checkFloatingTargets(tx, p)); err != nil {
+		if err := cmp.Or(checkServiceAddresses(old, p), checkFloatingTargets(tx, p), checkVIP(tx, p)); err != nil {
 			return nil, err
 		}
 		dropFloatingIPs(tx, old, p.FixedIPs, r.Now)
@@ -511,6 +517,8 @@ func portToDelete(rd state.Reader, r *PortDeleteRequest) (*Port, error) {
 		return nil, portNotFound(r.ID)
 	case p.TrunkID != "":
 		return nil, p.inTrunk()
+	case p.BalancerID != "":
+		return nil, p.inBalancer()
 	case p.Managed():
 		return nil, errorf(ReasonServicePortInUse, "Port %s cannot be deleted directly via the port API: has "+
 			"device owner %s.", p.ID, p.DeviceOwner)

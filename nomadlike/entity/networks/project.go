@@ -15,6 +15,7 @@ func init() { identities.OnProjectDelete(dropProject) }
 // their last user does: see sweepAfter.
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	ports := slices.Collect(ProjectPorts(tx, id))
+	dropBalancers(tx, id)
 	for _, f := range slices.Collect(ProjectFloatingIPs(tx, id)) {
 		DeleteFloatingIP(tx, f)
 	}
@@ -70,6 +71,7 @@ func PurgeProject(tx *state.Txn, id structs.ProjectID) {
 	if usageTable.Get(tx, string(id)) == nil {
 		return
 	}
+	dropBalancers(tx, id)
 	for _, v := range slices.Collect(ProjectTrunks(tx, id)) {
 		if !GetPort(tx, v.PortID).OfInstance {
 			deleteTrunk(tx, v, v.UpdatedAt)

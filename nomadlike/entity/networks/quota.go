@@ -19,11 +19,13 @@ const (
 	QuotaFloatingIP = "floatingip"
 	QuotaGroup      = "security_group"
 	QuotaRule       = "security_group_rule"
+	QuotaBalancer   = "loadbalancer"
 )
 
 // defaultQuotas are the limits of projects without limits of their own. -1 is unlimited.
 var defaultQuotas = map[string]int64{QuotaNetwork: 100, QuotaSubnet: 100, QuotaPort: 500, QuotaRouter: 10,
-	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, QuotaShare: 10, QuotaSubnetPool: -1, QuotaTrunk: -1}
+	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, QuotaShare: 10, QuotaSubnetPool: -1, QuotaTrunk: -1,
+	QuotaBalancer: 10}
 
 // AbsentQuotas are of resources that older servers do not have. Clients set them along with the others. They
 // can be stored from fsm.FormatCertificates on.
@@ -172,6 +174,6 @@ var QuotaReset = fsm.RegisterOnce(117, "network-quota-reset",
 	})
 
 func quotaNames() []string {
-	return append([]string{QuotaNetwork, QuotaSubnet, QuotaPort, QuotaRouter, QuotaFloatingIP, QuotaGroup, QuotaRule},
-		AbsentQuotas...)
+	return append([]string{QuotaNetwork, QuotaSubnet, QuotaPort, QuotaRouter, QuotaFloatingIP, QuotaGroup, QuotaRule,
+		QuotaBalancer}, AbsentQuotas...)
 }

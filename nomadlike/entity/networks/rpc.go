@@ -25,11 +25,11 @@ type WatchRequest struct {
 	Restrictions bool `codec:"rs,omitempty"`
 	// NoPeers leaves out the ports of other hosts and the members of groups. It is for simulated hosts.
 	NoPeers bool `codec:"np,omitempty"`
-	// OnlyChecked leaves out the host's own ports that have no checks, except for subports. It is for hosts of the
-	// fake driver.
+	// OnlyChecked leaves out the host's own ports that have no checks, except for subports and balancers. It is for
+	// hosts of the fake driver.
 	OnlyChecked bool `codec:"oc,omitempty"`
 }
 
 func (r *WatchRequest) wants(p *Port) bool {
-	return !r.OnlyChecked || p.Member.Checked() || p.Parent != nil
+	return !r.OnlyChecked || p.Member.Checked() || p.Parent != nil || p.BalancerID != ""
 }

@@ -250,6 +250,9 @@ var SubnetDelete = fsm.RegisterOnce(120, "subnet-delete",
 		for _, old := range ports {
 			p := old.Copy()
 			p.FixedIPs = slices.DeleteFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.SubnetID == s.ID })
+			if err := checkVIP(tx, p); err != nil {
+				return fsm.None{}, err
+			}
 			p.changed(r.Now)
 			portTable.Put(tx, p)
 		}

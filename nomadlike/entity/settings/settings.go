@@ -38,6 +38,8 @@ type ClusterSettings struct {
 
 	// StopOnPartition makes stop the default partition policy of new instances.
 	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
+	// RestartAfterFence has the leader evacuate the instances of a fenced host whose data survives.
+	RestartAfterFence bool `codec:"raf,omitempty" since:"16,drop"`
 	// PCIAliases has the devices that flavors can ask for, by name.
 	PCIAliases map[string][]hardware.Selector `codec:"pci,omitempty" since:"3"`
 

@@ -35,6 +35,9 @@ var DrainStart = fsm.RegisterOnce(390, "drain-start", func(tx *state.Txn, r *Dra
 		instances.PutHost(tx, h)
 		moves.StartDrain(tx, id, r.Options, r.Now)
 	}
+	for _, id := range r.HostIDs { // after all of them are disabled
+		instances.DrainBalancers(tx, id, r.Now)
+	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatJobs)
 

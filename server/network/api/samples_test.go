@@ -120,6 +120,7 @@ func (r *replay) compare(path, kind string, want, have any) {
 			r.compare(path+"."+name, inner, value, object[name])
 		}
 		delete(object, "auto_floating_ip") // not of Neutron
+		delete(object, "loadbalancer")     // a quota that Neutron has left to Octavia
 		for name := range object {
 			if name != "is_default" { // Neutron leaves it out of some answers
 				require.Contains(r.t, want, name, "%s has more than Neutron's", path)

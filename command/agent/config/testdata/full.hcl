@@ -72,6 +72,8 @@ server {
   }
 
   scheduler {
+    restart_after_fence = true
+
     on_partition = "stop"
     pci_aliases  = { gpu = "vendor_id=10de,product_id=1db4,numa_policy=preferred" }
 

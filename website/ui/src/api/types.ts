@@ -319,6 +319,18 @@ export interface FailoverInstance {
   needs_fencing: boolean;
   /** it has a local root disk or ephemeral disks */
   loses_disks: boolean;
+  restart: Restart;
+}
+
+/** Restart says whether the cluster would start an instance on another host if its own were lost. */
+export interface Restart {
+  restarts: boolean;
+  /** why it would not */
+  reason?: string;
+  /** NeedsOperator says that it waits until someone has fenced the host, which has no automatic fence agent. */
+  needs_operator?: boolean;
+  /** it would get new local disks */
+  loses_disks?: boolean;
 }
 
 /** Certificate is an X.509 certificate with which a project verifies the signatures of images. */
@@ -986,6 +998,7 @@ export interface Job {
   /** how many are in each state, without those of finished runs */
   slots?: Record<string, number>;
   groups?: JobGroup[];
+  balancers?: JobBalancer[];
   /** of its version */
   deployment?: Deployment;
   /** Run is the run that a submission has started, or else the newest one. */
@@ -1010,6 +1023,25 @@ export interface JobGroup {
   flavor_id: string;
   image: string;
   image_id: string;
+  /** DNSName stands for its slots, on the networks of the project. */
+  dns_name?: string;
+}
+
+/** JobBalancer is a port at which a group is served. */
+export interface JobBalancer {
+  name: string;
+  group: string;
+  /** of the load balancer */
+  id: string;
+  protocol: string;
+  /** with the port */
+  address: string;
+  floating_address?: string;
+  /** online, degraded, error or offline */
+  status: string;
+  /** how many slots get its connections */
+  serving: number;
+  reason?: string;
 }
 
 /** Slot is the place of one instance in a group. Events have only the fields up to ExitCode. */
@@ -1194,6 +1226,8 @@ export interface GroupPlan {
   /** Losses names what slots would lose beyond what the changes of the file say, such as a volume that a user
    * has attached. */
   losses?: string[];
+  /** Gains names the balancers and their floating IPs that would be created. */
+  gains?: string[];
 }
 
 /** RolloutSpec is a job file with a block multiregion, evaluated for each region. */
@@ -1316,6 +1350,7 @@ export interface GroupSpec {
   affinities?: AffinitySpec[];
   spreads?: SpreadSpec[];
   checks?: CheckSpec[];
+  balancers?: BalancerSpec[];
   budget?: BudgetSpec;
   update?: UpdateSpec;
   repair?: RepairSpec;
@@ -1376,6 +1411,19 @@ export interface AffinitySpec {
 export interface SpreadSpec {
   attribute: string;
   max?: number;
+}
+
+/** BalancerSpec is a port at which a load balancer serves the available slots of a group. */
+export interface BalancerSpec {
+  name: string;
+  port: number;
+  /** the port of the slots; 0 is Port */
+  to?: number;
+  /** tcp, http or https */
+  protocol?: string;
+  /** an external network */
+  floating_ip?: string;
+  drain?: string;
 }
 
 /** CheckSpec is a test that a guest must pass to be available. */

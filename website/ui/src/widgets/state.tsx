@@ -7,7 +7,7 @@ const signs: Record<Tone, string> = { good: "●", busy: "◐", warn: "▲", bad
 
 const tones: [Tone, RegExp][] = [
   ["bad", /error|failed|killed|^down$|lost|unreachable/],
-  ["good", /^(active|up|ok|alive|available|in-use|healthy|succeeded|successful|complete|enabled|done)$/],
+  ["good", /^(active|online|up|ok|alive|available|in-use|healthy|succeeded|successful|complete|enabled|done)$/],
   ["warn", /suspect|degraded|doubt|rescued|resized|incomplete|blocked|stays|problem/],
   ["busy", /ing$|queued|^build$/],
 ];

@@ -87,6 +87,13 @@ const Groups = ({ job }: Props) => (
           <span class="muted">
             {group.flavor}, {group.image}
           </span>
+          {job.balancers
+            ?.filter((balancer) => balancer.group === group.name)
+            .map(({ name, address, floating_address, serving, reason }) => (
+              <span key={name}>
+                Balancer {name}: {floating_address ?? address}, {serving} serving {reason}
+              </span>
+            ))}
           <div class="bar">
             <div style={{ width: `${Math.min(100, (100 * group.available) / (group.count || 1))}%` }} />
           </div>

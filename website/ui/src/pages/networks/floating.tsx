@@ -48,12 +48,12 @@ const allocate = (external: Network[]) =>
 
 async function askLead(floating: FloatingIP) {
   const all = await networking<Port>("ports", { project_id: projectId() });
-  const ports = all.filter(({ device_owner }) => device_owner.startsWith("compute:"));
+  const ports = all.filter(({ device_owner }) => device_owner.startsWith("compute:") || device_owner === "Octavia");
   if (ports.length === 0) throw new Error("No instance of the project is on a network.");
   const options = ports
-    .map(({ id, device_id, fixed_ips }) => ({
+    .map(({ id, device_id, device_owner, fixed_ips }) => ({
       id,
-      name: `${instances.find(device_id)?.name ?? device_id} (${fixed_ips.map(({ ip_address }) => ip_address).join(", ")})`,
+      name: `${instances.find(device_id)?.name ?? (device_owner === "Octavia" ? "load balancer" : device_id)} (${fixed_ips.map(({ ip_address }) => ip_address).join(", ")})`,
     }))
     .sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   ask({

@@ -7,10 +7,11 @@ const links = {
   Networks: href("networks"),
   Routers: href("networks", "routers"),
   "Floating IPs": href("networks", "floating-ips"),
+  "Load balancers": href("networks", "load-balancers"),
   "Security groups": href("networks", "security-groups"),
 };
 
-/** What the four views share. create is the button beside the filter. */
+/** What the views share. create is the button beside the filter. */
 export const Frame = (props: { title: keyof typeof links; create: ComponentChildren; children: ComponentChildren }) => (
   <Page
     title={props.title}

@@ -46,7 +46,7 @@ type balancerTree struct {
 		Status   string `json:"operating_status"`
 		Pools    []struct {
 			ID string `json:"id"`
-			// Description has the port of the members while there are none, after `create`.
+			// `create` records the members' port in Description, so that `add` knows it for an empty pool.
 			Description string       `json:"description"`
 			Members     []memberView `json:"members"`
 		} `json:"pools"`

@@ -34,10 +34,12 @@ type balancerCreate struct {
 }
 
 func (c *balancerCreate) flags(set *flag.FlagSet) {
-	set.StringVar(&c.network, "network", "", "Name or id of the `NETWORK` of its address. Default: that of the first instance")
+	set.StringVar(&c.network, "network", "",
+		"Name or id of the `NETWORK` of its address. Default: that of the first instance")
 	set.StringVar(&c.address, "ip", "", "Its `ADDRESS` on that network. Default: a free one")
 	set.Func("port", "Serve `PORT[:TO]`, where TO is the port of the instances; repeatable", c.addPort)
-	set.StringVar(&c.protocol, "protocol", "tcp", "`PROTOCOL`: tcp, or http, which balances each request and adds X-Forwarded-For")
+	set.StringVar(&c.protocol, "protocol", "tcp",
+		"`PROTOCOL`: tcp, or http, which balances each request and adds X-Forwarded-For")
 	set.StringVar(&c.check, "check", "", "Use only instances that answer an HTTP GET of `PATH` with 2xx")
 	set.BoolVar(&c.floating, "floating-ip", false, "Give it a floating IP")
 	set.StringVar(&c.external, "external", "", "The external `NETWORK` of that floating IP. Default: the only one")

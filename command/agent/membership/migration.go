@@ -60,8 +60,8 @@ func (c *Migration) Run(ctx context.Context) {
 	}
 }
 
-// Update renews the certificates if they are due, and has the host trust the other hosts of its live migrations, and no
-// further ones.
+// Update renews the certificates if they are due. It then makes the host trust only the hosts that it has a live
+// migration with.
 func (c *Migration) Update(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

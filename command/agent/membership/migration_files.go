@@ -63,8 +63,8 @@ func (d MigrationDir) CheckOwn() error {
 	return nil
 }
 
-// csr returns a request for the set's key, which it makes if there is none. A key stays, so that no program reads a
-// new key with an old certificate.
+// csr returns a certificate signing request for the set's key, and creates the key if it is missing. The key is never
+// replaced, so that no program reads a new key with an old certificate.
 func (s fileSet) csr() ([]byte, error) {
 	key, err := os.ReadFile(s.keys[0])
 	if errors.Is(err, fs.ErrNotExist) {

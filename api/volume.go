@@ -27,6 +27,16 @@ type Volume struct {
 	Attachments []VolumeAttachment `json:"attachments"`
 	Layout      *VolumeLayout      `json:"layout,omitempty"`   // for administrators
 	Messages    []VolumeMessage    `json:"messages,omitempty"` // newest first; not in lists
+	Path        *VolumePath        `json:"path,omitempty"`     // while it is attached; not in lists
+}
+
+// VolumePath is the way from a guest to the data of its volume.
+type VolumePath struct {
+	// Kind is direct if the hypervisor has the files, local or remote for NBD to a copy on the same or another host,
+	// shared for a store that all hosts reach, or unknown.
+	Kind   string `json:"kind"`
+	Reason string `json:"reason"`           // why it is no faster one, or is changing
+	Detail string `json:"detail,omitempty"` // for administrators
 }
 
 // VolumeAttachment says that an instance has a volume.
@@ -57,6 +67,8 @@ type VolumeCopy struct {
 	Stale   bool   `json:"stale"` // it lacks the writes since StaleAt, or has no data yet
 	StaleAt Time   `json:"stale_at"`
 	Leaving bool   `json:"leaving"` // it is removed when the others are in sync
+	// Following says that the copy is being made only to be near the guest.
+	Following bool `json:"following,omitempty"`
 }
 
 // VolumeMessage says why work on a volume has failed.

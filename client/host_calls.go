@@ -29,6 +29,7 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.ConsoleEndpoint", rpc.ServerOnly, c.consoleEndpoint)
 	rpc.Handle(c.cfg.RPC, "Client.MigrationProgress", rpc.ServerOnly, c.migrationProgress)
 	rpc.Handle(c.cfg.RPC, "Client.Manageable", rpc.ServerOnly, c.manageable)
+	rpc.Handle(c.cfg.RPC, "Client.VolumePath", rpc.ServerOnly, c.volumePath)
 	rpc.Handle(c.cfg.RPC, "Client.DiskSession", rpc.ServerOnly, c.diskSession)
 	rpc.HandleStream(c.cfg.RPC, consolestream.Method, rpc.ServerOnly, c.serveConsole)
 	rpc.HandleStream(c.cfg.RPC, "Client.Disks", rpc.AnyAgent, c.serveDisks)

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // Intervals at which a host asks its stores how full they are, and one with a problem whether it works.
@@ -166,6 +167,24 @@ func (c *Client) manageable(ctx context.Context, req *volumes.ManageableRequest)
 	}
 	found, err := h.volumes.Manageable(ctx, req)
 	return &volumes.ManageableList{Found: found}, err
+}
+
+// volumePath serves Client.VolumePath.
+func (c *Client) volumePath(_ context.Context, req *volumes.PathRequest) (*volumes.Path, error) {
+	h, err := c.hostOf(req.HostID)
+	if err != nil {
+		return nil, err
+	}
+	return new(h.volumes.Path(req)), nil
+}
+
+// SetVolumePath implements driver.VolumeBorrower for the host's stores.
+func (h *Host) SetVolumePath(ctx context.Context, req *driver.VolumePathRequest) error {
+	borrower, ok := h.driver.(driver.VolumeBorrower)
+	if !ok {
+		return driver.ErrNotSupported
+	}
+	return borrower.SetVolumePath(ctx, req)
 }
 
 // mayReachStore authorizes Client.Volume. The store checks what the peer then asks for.

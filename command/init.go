@@ -128,8 +128,9 @@ func (c *initCloud) cloudSteps(ctx context.Context, cloud *firstCloud) (steps []
 	if err != nil {
 		return nil, err
 	}
+	direct := setup.Step{Text: "create the volume type direct", Do: cloud.createDirectType}
 	// The flavors come last, because their step is never left out.
-	return append(append(steps, networks...), setup.Step{Text: "create the flavors m1.tiny to m1.large",
+	return append(append(steps, networks...), direct, setup.Step{Text: "create the flavors m1.tiny to m1.large",
 		Do: func(ctx context.Context) error {
 			if err := cloud.createFlavors(ctx); err != nil {
 				return err

@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/command/setup"
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
 // firstCloud fills the cloud of `kilonova init` through its APIs. If the agent does not run yet, the
@@ -183,6 +184,26 @@ func (c *firstCloud) awaitHost(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// createDirectType leaves a type with that name as it is, and a cloud without volumes of its own alone.
+func (c *firstCloud) createDirectType(ctx context.Context) error {
+	if c.conf.Server.Volume.Mode != "builtin" {
+		return nil
+	}
+	storage, err := sdkClient(c.admin.volumeAPI())
+	if err != nil {
+		return err
+	}
+	t := volumes.DirectType()
+	body := object{"volume_type": object{"name": t.Name, "description": t.Description.Value,
+		"extra_specs": t.ExtraSpecs.Set}}
+	_, err = storage.Post(ctx, storage.ServiceURL("types"), body, nil,
+		&gophercloud.RequestOpts{OkCodes: []int{http.StatusOK}})
+	if gophercloud.ResponseCodeIs(err, http.StatusConflict) {
+		return nil
+	}
+	return friendly(err)
 }
 
 func (c *firstCloud) createFlavors(ctx context.Context) error {

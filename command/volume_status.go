@@ -20,7 +20,8 @@ func init() {
 			prose: "Shows a volume, its attachments and why work on it has failed. It is degraded if a copy is " +
 				"stale or on a host that is down, lost if no host that is up reaches data that is in sync, " +
 				"and empty if its creation has failed. It is in doubt after a restore of the cluster's state, " +
-				"until its copies are verified. " +
+				"until its copies are verified. Path is the way from its guest to its data: direct, local, remote or " +
+				"shared, with the reason why it is no faster one. " +
 				"Administrators also see the copies and their hosts. Names are those of your own project.",
 		}
 	})
@@ -75,6 +76,10 @@ func writeVolume(w io.Writer, v *api.Volume) {
 		lines = append(lines, [2]string{"Attachment", fmt.Sprintf("%s of instance %s%s (%s)", a.Device, a.InstanceID,
 			pick(a.Host == "", "", " on "+a.Host), a.Status)})
 	}
+	if p := v.Path; p != nil {
+		lines = append(lines, [2]string{"Path", p.Kind + pick(p.Reason == "", "", ": "+p.Reason) +
+			pick(p.Detail == "", "", " ("+p.Detail+")")})
+	}
 	if l := v.Layout; l != nil {
 		lines = append(lines, [][2]string{{"Store", l.Store + pick(v.Moving, ", moving to "+l.TargetStore, "")},
 			{"Engine", l.Engine}, {"Generation", fmt.Sprint(l.Generation)}, {"Job", l.Job}}...)
@@ -106,6 +111,9 @@ func (c *connection) withVolumeMessage(ctx context.Context, id string, err error
 }
 
 func copyText(c api.VolumeCopy) string {
+	if c.Following {
+		return "following the guest since " + moment(c.StaleAt.Time)
+	}
 	return pick(c.Stale, "stale since "+moment(c.StaleAt.Time), "in sync") + pick(c.Leaving, ", leaving", "") +
 		pick(c.Down, ", host is down", "")
 }

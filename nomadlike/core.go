@@ -83,6 +83,8 @@ type Core interface {
 	// Manageable returns the data in a host's store that could become volumes or snapshots, with the same
 	// errors.
 	Manageable(ctx context.Context, req *volumes.ManageableRequest) ([]volumes.Manageable, error)
+	// VolumePath asks a host whether it has lent the files of a volume, with the same errors.
+	VolumePath(ctx context.Context, req *volumes.PathRequest) (*volumes.Path, error)
 	// Cluster returns the leader, the Raft peers and the progress of the log, as this server knows them.
 	Cluster() ClusterInfo
 	// Members returns the servers and clients that gossip knows. That takes long in a large cluster.

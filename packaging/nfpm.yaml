@@ -56,5 +56,5 @@ overrides:
     suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools, ceph-common]
   rpm:
     depends: [systemd, kmod, ca-certificates]
-    recommends: [libvirt-daemon-kvm, qemu-img, edk2-ovmf, kernel-modules-extra, haproxy]
+    recommends: [libvirt-daemon-kvm, libvirt-client, qemu-img, edk2-ovmf, kernel-modules-extra, haproxy]
     suggests: [swtpm-tools, iscsi-initiator-utils, device-mapper-multipath]

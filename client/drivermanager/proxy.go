@@ -191,6 +191,11 @@ func (d *Driver) ExtendVolume(ctx context.Context, req *driver.ExtendVolumeReque
 	return d.act(ctx, func(c *driver.Client) error { return c.ExtendVolume(ctx, req) })
 }
 
+// SetVolumePath implements driver.VolumeBorrower.
+func (d *Driver) SetVolumePath(ctx context.Context, req *driver.VolumePathRequest) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.SetVolumePath(ctx, req) })
+}
+
 // Snapshot implements driver.Driver.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.Snapshot(ctx, req) })

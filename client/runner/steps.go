@@ -142,6 +142,11 @@ func (j *job) do(ctx context.Context, step instances.StepName) (instances.PowerS
 		}
 		defer j.r.switches.Refresh(j.work.Instance.ID)
 	}
+	release, err := j.keepVolumesPlain(ctx, step)
+	defer release()
+	if err != nil {
+		return j.power(ctx), err
+	}
 	if err := j.prepareVolumes(ctx, step); err != nil {
 		return j.power(ctx), err
 	}

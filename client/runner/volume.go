@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -17,6 +18,9 @@ import (
 type Volumes interface {
 	// Disk waits until a guest can use a volume, and returns it for the driver.
 	Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.Volume, error)
+	// KeepPlain keeps the hypervisor from having the files of a volume until release is called. With holes it also sees
+	// which parts of the volume are empty. stillLent says that the hypervisor has not given the files back.
+	KeepPlain(ctx context.Context, d *volumes.GuestDisk, holes bool) (release func(), stillLent bool)
 	// CopyDisk overwrites the place of a moving volume that d selects with the data of the other place.
 	CopyDisk(ctx context.Context, d *volumes.GuestDisk) error
 	// Reimage writes an image to a volume of a guest that is powered off.
@@ -35,6 +39,63 @@ var needsVolumes = map[instances.StepName]bool{
 	instances.StepMigrate: true, instances.StepArrive: true, instances.StepCheckSource: true,
 	instances.StepCheckDestination: true, instances.StepSave: true, instances.StepCheckBackup: true,
 	instances.StepFill: true, instances.StepOffer: true, instances.StepReceive: true,
+}
+
+// copiesVolumes has the steps in which the hypervisor reads all data of volumes.
+var copiesVolumes = map[instances.StepName]bool{
+	instances.StepSave: true, instances.StepOffer: true, instances.StepSwap: true, instances.StepUnswap: true,
+}
+
+// occupiesGuest has further steps that keep the driver too long from giving the files of a volume back.
+var occupiesGuest = map[instances.StepName]bool{
+	instances.StepSnapshot: true, instances.StepSuspend: true, instances.StepDetach: true, instances.StepSwap: true,
+	instances.StepUnswap: true,
+}
+
+// closesVolumes has the steps that would hide the failure to flush lent files, and so lose writes.
+var closesVolumes = map[instances.StepName]bool{
+	instances.StepSuspend: true, instances.StepDetach: true, instances.StepSwap: true, instances.StepUnswap: true,
+}
+
+var errStillLent = structs.Errorf(structs.KindConflict,
+	"the guest cannot give the files of a direct volume back; the disk of its host may be full")
+
+// keepVolumesPlain keeps the volumes that a step concerns on their NBD exports. The caller must call release.
+func (j *job) keepVolumesPlain(ctx context.Context, step instances.StepName) (release func(), err error) {
+	var releases []func()
+	stillLent := false
+	for i := range j.work.Volumes {
+		d := &j.work.Volumes[i]
+		changed := d.VolumeID == j.work.Operation.Args.VolumeID
+		if !needsVolumes[step] && !occupiesGuest[step] && !changed {
+			continue
+		}
+		holes := copiesVolumes[step] && (changed || needsVolumes[step])
+		release, lent := j.r.cfg.Volumes.KeepPlain(ctx, d, holes)
+		releases, stillLent = append(releases, release), stillLent || lent
+		if lent && closesVolumes[step] && (changed || step == instances.StepSuspend) {
+			err = errStillLent
+		}
+	}
+	if s, _ := operation.Lookup(j.work.Operation); stillLent && step == instances.StepReboot && !s.Graceful {
+		err = j.cutPower(ctx, "/take-back") // the next start needs the files
+	}
+	return func() {
+		for _, release := range releases {
+			release()
+		}
+	}, err
+}
+
+// cutPower stops the guest within a step. The driver ignores a second call with the same operation id, so call is
+// appended to that.
+func (j *job) cutPower(ctx context.Context, call string) error {
+	ref := *j.ref()
+	ref.OperationID += call
+	if err := j.r.cfg.Driver.Stop(ctx, &driver.StopRequest{InstanceRef: ref}); !errors.Is(err, driver.ErrNotFound) {
+		return err
+	}
+	return nil
 }
 
 // connectVolumes returns the volumes of a guest for the driver.
@@ -126,10 +187,7 @@ func stepExtend(ctx context.Context, j *job) (instances.PowerState, error) {
 
 // reimageRoot powers the guest off and writes the image of a rebuild to its root volume.
 func (j *job) reimageRoot(ctx context.Context) error {
-	ref := *j.ref()
-	ref.OperationID += "/reimage" // the driver ignores a second call with the same operation id
-	if err := j.r.cfg.Driver.Stop(ctx, &driver.StopRequest{InstanceRef: ref}); err != nil &&
-		!errors.Is(err, driver.ErrNotFound) {
+	if err := j.cutPower(ctx, "/reimage"); err != nil {
 		return err
 	}
 	for i := range j.work.Volumes {

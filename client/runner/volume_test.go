@@ -20,6 +20,7 @@ import (
 type volumeRig struct {
 	*scripted
 	encrypted bool
+	stillLent bool
 	slow      bool                    // snapshots take longer than a freeze
 	lost      error                   // of the store
 	devices   []driver.AttachedDevice // of the guest's definition
@@ -42,6 +43,10 @@ func (g *volumeRig) Reimage(ctx context.Context, d *volumes.GuestDisk, img *imag
 
 func (g *volumeRig) CopyDisk(ctx context.Context, d *volumes.GuestDisk) error {
 	return g.call(ctx, fmt.Sprintf("copy %s to the target: %t", d.VolumeID, d.SwapTarget))
+}
+
+func (g *volumeRig) KeepPlain(context.Context, *volumes.GuestDisk, bool) (func(), bool) {
+	return func() {}, g.stillLent
 }
 
 func (g *volumeRig) AwaitJobs(ctx context.Context, d *volumes.GuestDisk) bool {
@@ -124,6 +129,10 @@ func TestStepsOnVolumes(t *testing.T) {
 		"detach": {kind: instances.OpDetachVolume, step: instances.StepDetach, want: []string{"detach data (nbd)"}},
 		"detach without a store": {kind: instances.OpDetachVolume, step: instances.StepDetach,
 			rig: volumeRig{lost: lost}, want: []string{"detach data ()"}},
+		"detach of files that cannot be flushed": {kind: instances.OpDetachVolume, step: instances.StepDetach,
+			rig: volumeRig{stillLent: true}, err: errStillLent},
+		"suspend with such files": {kind: instances.OpSuspend, step: instances.StepSuspend,
+			rig: volumeRig{stillLent: true}, err: errStillLent},
 		"extend": {kind: instances.OpExtendVolume, step: instances.StepExtend,
 			want: []string{"extend data to 2147483648"}},
 		"freeze without an agent": {kind: instances.OpSnapshot, step: instances.StepFreeze,
@@ -134,6 +143,8 @@ func TestStepsOnVolumes(t *testing.T) {
 		"unswap": {kind: instances.OpSwapVolume, step: instances.StepUnswap, want: []string{"swap data to /socket"}},
 		"rebuild": {kind: instances.OpRebuild, step: instances.StepRebuild,
 			want: []string{"stop", "reimage root with img", "rebuild, image false"}},
+		"hard reboot of a guest that keeps files": {kind: instances.OpHardReboot, step: instances.StepReboot,
+			rig: volumeRig{stillLent: true, lost: lost}, want: []string{"stop"}, err: lost},
 		"revert": {kind: instances.OpRevertResize, step: instances.StepReturn,
 			rig: volumeRig{devices: []driver.AttachedDevice{{ID: "root"}, {ID: "data"}}}, want: []string{"start"}},
 		"revert with other volumes": {kind: instances.OpRevertResize, step: instances.StepReturn,

@@ -229,6 +229,9 @@ func (a *Agent) assign(as *volumes.Assignment, again bool) {
 	}
 	deleted := deletes(e.assignment) && deletes(as) // Follow would bring the volume back
 	e.assignment, e.dirty = as, true
+	if s, ok := a.stores[as.Store].Store.(Shortcutter); ok && !as.Verify {
+		s.Offer(as.ID, as.Borrower)
+	}
 	if r := a.Replicator(as.Store); r != nil && !as.Verify && !deleted {
 		r.Follow(&as.Layout)
 	}

@@ -4,6 +4,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"net"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -82,6 +83,22 @@ type Tracker interface {
 	ExportChanges(ctx context.Context, l *volumes.Layout, since, mark string) (disk *driver.Volume,
 		changes *Changes, release func(), err error)
 }
+
+// Shortcutter is a Store whose fastest data paths lack abilities of a plain NBD export: it lends files to the
+// hypervisor, or hides holes from it.
+type Shortcutter interface {
+	// Offer names the instance whose hypervisor may have the files of a volume, or with "" none. It does not block, and
+	// takes effect with the next Follow.
+	Offer(id structs.VolumeID, borrower structs.InstanceID)
+	// KeepPlain takes the files back, and keeps them until release is called. With holes the export also reports holes.
+	// After an error the store goes on trying, and the caller must still call release.
+	KeepPlain(ctx context.Context, l *volumes.Layout, holes bool) (release func(), err error)
+	// Path says whether the files of an offered volume are lent.
+	Path(id structs.VolumeID) volumes.Path
+}
+
+// ErrStillLent says that a hypervisor has not given the files of a volume back.
+var ErrStillLent = errors.New("its guest has not given the files back")
 
 // Changes are the parts of a disk that may have changed. A nil *Changes stands for all of it.
 type Changes struct {

@@ -214,6 +214,7 @@ func (s *driverSet) config(p config.Plugin, host string) json.RawMessage {
 		values["hypervisor_hostname"] = s.a.config.Name
 	} else if s.name == "libvirt" && s.a.config.Dev {
 		values["kvm_probe_timeout"] = "1500ms" // where KVM hangs, a trial should not wait for it
+		values["disk_io"] = "auto"
 	}
 	return withDefaults(p, values)
 }

@@ -13,11 +13,13 @@ import (
 	"al.essio.dev/pkg/shellescape"
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
@@ -161,6 +163,12 @@ func (a *agent) fillRegion(ctx context.Context, admin structs.ProjectID) error {
 			Flavor: f}); err != nil && !structs.IsKind(err, structs.KindConflict) {
 			return err
 		}
+	}
+	direct := &volumes.TypeRequest{ID: structs.VolumeTypeID(nomadlike.NewUUID()), Changes: volumes.DirectType(),
+		Now: now}
+	if _, err := volumes.TypeCreate.Propose(ctx, a.server, direct); err != nil &&
+		!structs.IsKind(err, structs.KindConflict) {
+		return err
 	}
 	// The administrator's project has no quota. The project demo has the default one, to try quotas
 	// out.

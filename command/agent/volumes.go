@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/local"
 	"github.com/kilonova-cloud/kilonova/client/volume/nfs"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
+	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -40,12 +41,15 @@ func (a *agent) addStores(h *client.Host, id structs.HostID, driverName string) 
 		}
 		return
 	}
+	if err := aio.Raise(); err != nil { // the driver's check aio has the cure
+		a.logger.Debug("cannot raise the kernel's limit of native AIO", "error", err)
+	}
 	runDir, logger := a.volumeRunDir(id), a.logger.Named("volumes")
 	add("local", c.Copies, func(cluster volume.Cluster) (volume.Store, error) {
 		rpc, _ := netip.ParseAddrPort(a.rpcAddr) // without an address, volumes stay on their host
 		return local.New(local.Config{Dir: c.Dir, RunDir: runDir, HostID: id, Address: rpc.Addr(),
 			MinPort: c.MinPort, MaxPort: c.MaxPort, ReserveGiB: int64(c.ReserveGiB),
-			RebuildRate: int64(c.RebuildMiBPerSecond) << 20, Cluster: cluster, Logger: logger})
+			RebuildRate: int64(c.RebuildMiBPerSecond) << 20, Cluster: cluster, Guests: h, Logger: logger})
 	})
 	for _, s := range c.Ceph {
 		add(s.Name, 1, func(volume.Cluster) (volume.Store, error) {

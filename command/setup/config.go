@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -44,6 +45,8 @@ type Settings struct {
 	Driver                   string
 	Migrates                 bool   // the agent keeps libvirt's certificates for live migration
 	Token                    string // to join a cluster with; "" starts a new one. It is not stored
+
+	tunesDisks bool // the libvirt driver gets disk_io auto
 }
 
 func (s Settings) text(dataDir string) string {
@@ -91,6 +94,11 @@ func (s Settings) text(dataDir string) string {
 				network.SetAttributeValue("bridge_mappings", cty.ObjectVal(bridges))
 			}
 		}
+	}
+	if s.tunesDisks {
+		file.Body().AppendNewline()
+		plugin := file.Body().AppendNewBlock("plugin", []string{"libvirt"}).Body()
+		set(plugin.AppendNewBlock("config", nil).Body(), "disk_io", "auto")
 	}
 	return string(file.Bytes())
 }
@@ -168,6 +176,11 @@ func Configure(s Settings) (*Machine, []Step, error) {
 	if s.Migrates {
 		m.Client.MigrationPKIDir = cmp.Or(m.Client.MigrationPKIDir, systemPKI)
 	}
+	var libvirt struct {
+		DiskIO string `json:"disk_io"`
+	}
+	_ = json.Unmarshal(m.Plugin("libvirt").Config, &libvirt) // the driver reports mistakes
+	s.tunesDisks = s.Client && slices.Contains(m.Client.Drivers, "libvirt") && libvirt.DiskIO == ""
 	if !maps.Equal(m.Client.Network.BridgeMappings, s.Bridges()) { // they are the operator's, and a map replaces a map
 		s.Bridge, s.Mappings = "", nil
 	}

@@ -14,13 +14,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/packaging"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // Check tests this machine for a configuration, as a running driver does for its fingerprint. It
 // changes nothing, and works with or without such a driver. The checks are libvirt, kvm, security,
-// disk and, if they are used, aarch64, multipath and injection; only libvirt and disk remain while
+// disk and, if they are used, aio, aarch64, multipath and injection; only libvirt and disk remain while
 // libvirt does not answer. It may take as long as call_timeout and kvm_probe_timeout together.
 func Check(ctx context.Context, config *driver.Configuration) []driver.HostCheck {
 	cfg, err := ParseConfig(config)
@@ -70,6 +71,9 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 		daemon.Text += ", but libvirt-guests is disabled, so a shutdown of the host cuts the power of its guests"
 	}
 	checks = []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}
+	if h.cfg.DiskIO == "auto" || h.cfg.DiskIO == "native" {
+		checks = append(checks, h.checkAIO(known.host.CacheMode))
+	}
 	if len(h.cfg.EmulatedArchitectures) > 0 && known.kvm.Blocks == "" {
 		checks = append(checks, checkAArch64(h.root, known))
 	}
@@ -109,6 +113,27 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 		check = passed("disk", fmt.Sprintf("at least %d MiB are free for disks", h.cfg.MinFreeMiB))
 	}
 	return check, err == nil
+}
+
+// checkAIO tests the room for native AIO. An agent makes it when it starts, if it may.
+func (h *host) checkAIO(cache string) driver.HostCheck {
+	if err := h.cfg.CheckCache(cache); err != nil && !h.cfg.containers() {
+		return driver.HostCheck{Name: "aio", Text: err.Error() + `; set disk_io = "auto"`,
+			Blocks: driver.AbilityInstances}
+	}
+	if aio.HasRoom(h.root) {
+		return passed("aio", "the kernel has room for the native AIO of further guests")
+	}
+	if h.readOnly && aio.CanRaise() {
+		return passed("aio", "the agent raises the kernel's limit of native AIO when it starts")
+	}
+	effect := "so new disks use threads, which take more processor time"
+	if h.cfg.DiskIO == "native" {
+		effect = "so guests with disk_io native may fail to start"
+	}
+	return driver.HostCheck{Name: "aio", Text: "fs.aio-max-nr leaves little room for native AIO, " + effect,
+		Cure: lines(fmt.Sprintf("echo fs.aio-max-nr=%d > /etc/sysctl.d/60-kilonova.conf", aio.Limit),
+			"sysctl --system")}
 }
 
 // errNoQEMU says that libvirt runs and has no emulator for the guests.

@@ -324,3 +324,14 @@ func TestGuestfishNeedsAReadableKernel(t *testing.T) {
 	kernel.Mode = 0o644
 	require.True(t, h.checkGuestfish().Passed)
 }
+
+func TestCheckOfNativeAIO(t *testing.T) {
+	t.Parallel()
+	h := kvmHost(t, VirtAuto)
+	h.cfg.DiskIO = "native"
+	h.root = machine("proc/sys/fs/aio-nr=0", "proc/sys/fs/aio-max-nr=65536")
+	require.Contains(t, h.checkAIO("none").Cure, "fs.aio-max-nr")
+	h.root = machine("proc/sys/fs/aio-nr=0", "proc/sys/fs/aio-max-nr=16777216")
+	require.True(t, h.checkAIO("none").Passed)
+	require.Equal(t, driver.AbilityInstances, h.checkAIO("writeback").Blocks)
+}

@@ -99,6 +99,9 @@ func (h *host) lifecycle(message golibvirt.DomainEventLifecycleMsg) {
 		return
 	}
 	h.watch.add(id)
+	if kind == driver.EventPaused && isFile(newFolder(h.cfg.InstancesDir, id).borrowing()) {
+		return
+	}
 	if news := h.known.change(id, kind); news != "" {
 		h.publish(id, news, detail)
 	} else if kind == driver.EventResumed { // a guest that is restored counts as started while it is still paused

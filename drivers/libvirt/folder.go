@@ -42,6 +42,7 @@ import (
 //	held          exists while a guest that an I/O error has paused is to stay paused
 //	woken         exists while a paused guest runs to release a volume
 //	pivoting      exists while a running guest is paused to change the place of a volume
+//	borrowing     exists while a running guest is paused to change the path of a volume (volume_path.go)
 //
 // Package domain names further files.
 //
@@ -74,6 +75,7 @@ func (f folder) operation() string       { return f.file("operation") }
 func (f folder) incoming() string        { return f.file("incoming") }
 func (f folder) held() string            { return f.file("held") }
 func (f folder) woken() string           { return f.file("woken") }
+func (f folder) borrowing() string       { return f.file("borrowing") }
 func (f folder) pivoting() string        { return f.file("pivoting") }
 func (f folder) started() string         { return f.file("started") }
 

@@ -348,6 +348,9 @@ func (h *host) status(ctx context.Context, g *guest) (*driver.InstanceStatus, er
 	if err != nil {
 		return nil, err
 	}
+	if p.state == golibvirt.DomainPaused && isFile(g.folder.borrowing()) {
+		p = power{state: golibvirt.DomainRunning}
+	}
 	generation, err := h.fences.Generation(g.id)
 	if err != nil {
 		return nil, err

@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
+	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
@@ -49,6 +50,7 @@ type host struct {
 	locks       *fencing.Locks
 	keys        *keyring
 	watch       volumeWatch
+	pathLocks   pathLocks
 	attached    attachments
 	opened      openDisks
 	scratchLeft atomic.Bool // see sweepScratch
@@ -200,6 +202,7 @@ func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 		return nil, fileOwner{}, driver.Errorf(driver.KindUnavailable, "%s", f.kvm.Text)
 	}
 	platform := f.host
+	platform.LacksAIO = !aio.HasRoom(h.root)
 	return &platform, f.owner, nil
 }
 

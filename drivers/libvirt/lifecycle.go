@@ -219,6 +219,9 @@ func checkSpec(spec *driver.InstanceSpec) error {
 // folder when req.DestroyDisks. While libvirtd cannot be reached nothing is removed: the guest may
 // be running. Errors: ErrConflict for a stale generation, ErrUnavailable, ErrTimeout.
 func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error {
+	if h, err := d.configured(); err == nil {
+		h.pathLocks.release(req.InstanceID)
+	}
 	h, unlock, err := d.begin(ctx, req.InstanceRef)
 	if err != nil {
 		return err

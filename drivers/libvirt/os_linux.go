@@ -165,3 +165,14 @@ func syncDefinition(name string) error {
 	}
 	return errors.Join(dir.Sync(), dir.Close())
 }
+
+// layerFlags returns the flags with which QEMU wants the descriptor of a layer.
+func layerFlags(writable, directIO bool) (flags int) {
+	if writable {
+		flags = os.O_RDWR
+	}
+	if directIO {
+		flags |= syscall.O_DIRECT
+	}
+	return flags
+}

@@ -29,3 +29,5 @@ func reserve(string, int64) error { return nil }
 func kvmGroup() *uint32 { return nil }
 
 func syncDefinition(string) error { return errors.ErrUnsupported }
+
+func layerFlags(bool, bool) int { return 0 }

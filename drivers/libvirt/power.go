@@ -112,7 +112,7 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 	// What an earlier run left behind would be a wrong time of start, or keep QEMU from listening.
 	if err := removeFiles(g.folder.started(), g.folder.vncSocket(), g.folder.file(domain.SerialSocket),
 		g.folder.file(domain.SPICESocket), g.folder.incoming(), g.folder.held(), g.folder.woken(),
-		g.folder.pivoting()); err != nil {
+		g.folder.pivoting(), g.folder.borrowing()); err != nil {
 		return fileError(describe("start", g.id), err)
 	}
 	err = do(ctx, h.slow, describe("start", g.id), func(s *session) error {
@@ -152,6 +152,7 @@ func (h *host) settled(ctx context.Context, g *guest) (power, error) {
 // would be when the power is cut.
 func (d *Driver) Stop(ctx context.Context, req *driver.StopRequest) error {
 	if h, err := d.configured(); err == nil && req.Timeout == 0 {
+		h.pathLocks.release(req.InstanceID)
 		h.cutOffBackup(ctx, req.InstanceRef)
 	}
 	return d.act(ctx, req.InstanceRef, "stop", func(h *host, g *guest, p power) error {
@@ -263,6 +264,9 @@ func (d *Driver) Reboot(ctx context.Context, req *driver.RebootRequest) error {
 // ErrConflict.
 func (d *Driver) Pause(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "pause", func(h *host, g *guest, p power) error {
+		if err := removeFiles(g.folder.borrowing()); err != nil {
+			return fileError(describe("pause", g.id), err)
+		}
 		switch {
 		case p.ioError(): // libvirt keeps the reason, and the driver would resume the guest
 			return fileError(describe("pause", g.id), atomicfile.Write(g.folder.held(), nil, 0o600))
@@ -278,7 +282,8 @@ func (d *Driver) Pause(ctx context.Context, ref *driver.InstanceRef) error {
 // Unpause lets a paused guest go on. A running guest is success, one that is off ErrConflict.
 func (d *Driver) Unpause(ctx context.Context, ref *driver.InstanceRef) error {
 	return d.act(ctx, *ref, "unpause", func(h *host, g *guest, p power) error {
-		if err := removeFiles(g.folder.held(), g.folder.woken(), g.folder.pivoting()); err != nil {
+		if err := removeFiles(g.folder.held(), g.folder.woken(), g.folder.pivoting(),
+			g.folder.borrowing()); err != nil {
 			return fileError(describe("unpause", g.id), err)
 		}
 		switch {

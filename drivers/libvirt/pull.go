@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
-	"github.com/kilonova-cloud/kilonova/drivers/libvirt/qmp"
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -30,9 +29,8 @@ func (h *host) survivesReaders(ctx context.Context, g *guest) bool {
 	if known != nil && known.qemuVersion/1e6 < firstPullingQEMU { // libvirt marks a guest whose monitor was used
 		return false
 	}
-	var version struct{ QEMU struct{ Major int } }
-	err := h.monitor(ctx, g).Execute("query-version", qmp.Object{}, &version)
-	return err == nil && version.QEMU.Major >= firstPullingQEMU
+	major, err := h.monitor(ctx, g).Major()
+	return err == nil && major >= firstPullingQEMU
 }
 
 // privateSocket returns a second name of pullSocket, outside of the folder that QEMU can write.

@@ -95,7 +95,7 @@ func (h *host) plug(ctx context.Context, g *guest, v *driver.Volume, to golibvir
 	if err != nil {
 		return err
 	}
-	disk, err := domain.VolumeFor(defined, platform, v)
+	disk, err := domain.VolumeFor(defined, platform, &h.cfg.Settings, v)
 	if err == nil && to == golibvirt.DomainAffectLive {
 		if err = checkHotPlug(g, disk); err == nil {
 			err = h.admitVolumes(ctx, *disk)

@@ -28,6 +28,8 @@ const (
 type volumeWatch struct {
 	pending           sync.Map // by instance id
 	resumes, warnings backoff
+	// changedPaths has the instances whose QEMU may still have descriptors of lent files, because it was paused.
+	changedPaths sync.Map
 }
 
 func (w *volumeWatch) add(id string) { w.pending.Store(id, true) }
@@ -100,9 +102,13 @@ func (h *host) tendVolumes(ctx context.Context, id string) error {
 	if err != nil || g == nil || len(g.volumes) == 0 {
 		h.watch.resumes.Delete(id)
 		h.watch.warnings.Delete(id)
+		h.watch.changedPaths.Delete(id)
 		return err
 	}
 	p, err := h.power(ctx, g)
+	if err == nil {
+		err = h.limitPathPause(ctx, g, p)
+	}
 	if err != nil || p.state != golibvirt.DomainRunning && !p.ioError() {
 		return err
 	}
@@ -113,6 +119,9 @@ func (h *host) tendVolumes(ctx context.Context, id string) error {
 		return h.resumeAfterError(ctx, g)
 	}
 	err = removeFiles(g.folder.held())
+	if _, changed := h.watch.changedPaths.LoadAndDelete(id); changed {
+		err = errors.Join(err, closeDescriptors(h.monitor(ctx, g)))
+	}
 	for i := range g.volumes {
 		if disk := &g.volumes[i]; nbd.NeedsDelay(disk) {
 			err = errors.Join(err, h.setDelay(ctx, g, disk))
@@ -122,6 +131,9 @@ func (h *host) tendVolumes(ctx context.Context, id string) error {
 }
 
 func (h *host) setDelay(ctx context.Context, g *guest, disk *libvirtxml.DomainDisk) error {
+	if nodes, err := nbd.Inspect(h.monitor(ctx, g), disk); err != nil || nodes.HasWall() || nodes.HasFiles() {
+		return err
+	}
 	// QEMU's monitor would hang with a server that accepts connections and does not answer.
 	if err := checkServer(ctx, disk); err != nil {
 		return err
@@ -141,6 +153,18 @@ func checkServer(ctx context.Context, disk *libvirtxml.DomainDisk) (err error) {
 	return err
 }
 
+// checkPath is checkServer for a disk whose guest may have its files. It also reports whether the disk is held.
+func (h *host) checkPath(ctx context.Context, g *guest, disk *libvirtxml.DomainDisk) (held bool, err error) {
+	if _, onNBD := nbd.ExportOf(disk); !onNBD {
+		return false, nil
+	}
+	nodes, err := nbd.Inspect(h.monitor(ctx, g), disk)
+	if err != nil || nodes.HasWall() || nodes.HasFiles() {
+		return nodes.HasWall(), err
+	}
+	return false, checkServer(ctx, disk)
+}
+
 // resumeAfterError resumes a guest whose failed disks are all volumes, when their servers answer.
 // QEMU repeats the failed requests, and pauses the guest again if they still fail.
 func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
@@ -156,7 +180,7 @@ func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
 		if i < 0 {
 			return nil
 		}
-		if err := checkServer(ctx, &g.volumes[i]); err != nil {
+		if held, err := h.checkPath(ctx, g, &g.volumes[i]); held || err != nil {
 			return err
 		}
 	}

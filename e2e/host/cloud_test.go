@@ -97,6 +97,18 @@ func (m *machine) addVolume(guest *shell, openstack func(string) string) *withDa
 	return &withData{guest, guest.run("cat /proc/sys/kernel/random/boot_id")}
 }
 
+// lendVolume makes the volume data a direct one, and has its files taken back and lent again as layers.
+func (m *machine) lendVolume(g *withData) {
+	m.t.Helper()
+	m.openstack("/etc/kilonova/openrc")("volume set --type direct data")
+	for _, work := range []string{"true", "kilonova volume snapshot create data moment",
+		"kilonova volume snapshot delete moment"} {
+		m.run(work)
+		m.eventually(`kilonova volume status data | tee /dev/stderr | grep -E '^Path\W+direct$'`)
+		g.requireData()
+	}
+}
+
 // requireData reads past the guest's cache, and writes to the volume again.
 func (g *withData) requireData() {
 	g.t.Helper()

@@ -69,6 +69,7 @@ func TestInstall(t *testing.T) {
 	l.requireNAT(guest)
 	data := m.addVolume(guest, m.openstack("/etc/kilonova/openrc"))
 	require.Contains(t, m.run("cat /proc/$(pgrep -u libvirt-qemu qemu-system)/attr/current"), "(enforce)")
+	m.lendVolume(data)
 
 	m.run("sudo systemctl restart kilonova")
 	m.awaitHost("node-1")

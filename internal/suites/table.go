@@ -37,11 +37,15 @@ const (
 	race = "CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off -count=1 -timeout 2h "
 	// These tests mostly wait for processes, so more of them run at once than there are processors.
 	e2e = "KILONOVA_BIN=$PWD/bin/kilonova go test ./e2e -tags e2e -vet=off -count=1 -parallel 5 -timeout 1h "
+	// These tests have libvirt 11 and QEMU 10, and cannot build their guest.
+	tickingGuest = "KILONOVA_GUEST_TICKS=1 scripts/guest-image/build build/ticking-guest"
+	onDebian13   = "go test -vet=off -count=1 -exec $PWD/scripts/debian-13/run "
 
 	// onlyLong are the tests that need -long, and deeperWithLong those that have more cases with it.
 	onlyLong = "Coverage|ElectionWithManyHosts|CloudInit|EncryptedDisks|GoInstall|BuildOffline|VMware|" +
 		"CinderWithKilledServers"
-	deeperWithLong = "GroupSnapshots|KilledWhileARealGuest|VolumeJobs|KilledVolumeWork|RollingUpgrade|WithCinder"
+	deeperWithLong = "GroupSnapshots|KilledWhileARealGuest|VolumeJobs|KilledVolumeWork|RollingUpgrade|WithCinder|" +
+		"LentVolume"
 )
 
 // table has all suites. `make e2e` runs the tests in e2e that no step with the name e2e selects.
@@ -98,25 +102,27 @@ var table = []suite{
 	{
 		name: "volumes", estimate: 15 * time.Minute,
 		own: "client/volume nomadlike/entity/volumes drivers/libvirt/volume* drivers/libvirt/pool* " +
-			"drivers/libvirt/inject* internal/nbd scripts/ceph",
-		setup: []string{build, "scripts/deps/install long"},
+			"drivers/libvirt/inject* drivers/libvirt/nbd internal/nbd scripts/ceph",
+		setup: []string{build, "scripts/deps/install long", tickingGuest},
 		steps: []step{
 			// With more at once, Ceph answers so slowly that its store counts as down.
 			{name: "e2e", command: e2e + "-parallel 2",
-				tests: "^Test(VolumeMovesBetween|VolumeBackupChains|VolumeReimage|GroupSnapshots|Managing|KilledVolume)"},
+				tests: "^Test(VolumeMovesBetween|VolumeBackupChains|VolumeReimage|GroupSnapshots|Managing|" +
+					"KilledVolume|LentVolume)"},
 			{name: "ceph", command: race + "./drivers/libvirt -run InCeph -ceph"},
 			{name: "guestfs", command: race + "./drivers/libvirt -run WithGuestfs -guestfs"},
+			{name: "lending-13", command: onDebian13 + "./drivers/libvirt -run LentVolumes -built-guest"},
+			{name: "store-13", command: onDebian13 + "./client/volume/local"},
 		},
 	},
 	{
 		name: "backups", estimate: 35 * time.Minute,
 		own: "server/backup client/backup command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go " +
 			"drivers/libvirt/pull.go scripts/debian-13",
-		setup: []string{build, "scripts/deps/install long",
-			"KILONOVA_GUEST_TICKS=1 scripts/guest-image/build build/ticking-guest"},
+		setup: []string{build, "scripts/deps/install long", tickingGuest},
 		steps: []step{
 			{name: "e2e", command: e2e, tests: "^Test((Backup|Import)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
-			{name: "debian-13", command: "go test -vet=off -count=1 -exec $PWD/scripts/debian-13/run ./drivers/libvirt " +
+			{name: "debian-13", command: onDebian13 + "./drivers/libvirt " +
 				"-run 'OfOneMoment|SurvivesTheReader|JobEndsEarly|OpenEncrypted|OpenDisksInFiles' -built-guest"},
 		},
 	},

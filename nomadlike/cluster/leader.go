@@ -45,6 +45,7 @@ func (s *Server) leaderDuties() []leaderDuty {
 		{gatewayDuty, periodic(10*time.Second, s.signals.of(gatewayDuty), s.placeGateways)},
 		{balancerDuty, periodic(5*time.Second, s.signals.of(balancerDuty), s.placeBalancers)},
 		{"volume-repair", periodic(10*time.Second, nil, s.repairVolumes)},
+		{"volume-follow", periodic(2*time.Second, nil, s.followGuests)},
 		{"volume-stores", periodic(5*time.Second, nil, (&storeLog{logger: s.logger, state: s.Stale}).run)},
 		{"reclaimer", periodic(time.Minute, nil, s.reclaim)},
 		{"shelved-offloader", periodic(time.Minute, nil, s.offloadShelved)},

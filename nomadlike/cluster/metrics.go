@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -44,7 +45,10 @@ var (
 	metricStoreFree     = newDesc("volume_store_free_bytes", "Free room of a volume store.", "host", "store")
 	metricStorePromised = newDesc("volume_store_promised_bytes", "Sum of the sizes of the volumes in a store.", "host",
 		"store")
-	metricStoreUp = newDesc("volume_store_up", "0 while a store is down or reports a problem.", "host", "store")
+	metricStoreUp   = newDesc("volume_store_up", "0 while a store is down or reports a problem.", "host", "store")
+	metricFollowing = newDesc("volumes_following", "Volumes whose data is on its way to the host of their guest.")
+	metricGivenUp   = newDesc("volume_follows_given_up_total",
+		"Such copies that this server has given up as the leader.")
 
 	metricBackup = newDesc("backup_timestamp_seconds", "Time of the last backup of the state; 0 without one.")
 
@@ -65,7 +69,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 		metricContact, metricDisk, metricHealthy, metricClock, metricHosts, metricInstances, metricActive,
 		metricPending, metricBroker, metricOldest, metricPlans, metricLeases, metricImages,
 		metricVolumes, metricStoreSize, metricStoreFree, metricStorePromised, metricObjects, metricObjectBytes,
-		metricStoreUp, metricBackup, metricAwaited, metricRenewal} {
+		metricStoreUp, metricBackup, metricAwaited, metricRenewal, metricFollowing, metricGivenUp} {
 		ch <- d
 	}
 }
@@ -111,6 +115,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(metricAwaited, float64(awaited))
 	gauge(metricRenewal, took.Seconds())
 	ch <- prometheus.MustNewConstMetric(metricImages, prometheus.CounterValue, float64(s.blobs.SentBytes()))
+	ch <- prometheus.MustNewConstMetric(metricGivenUp, prometheus.CounterValue, float64(s.followsGivenUp.Load()))
 }
 
 func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)) {
@@ -154,6 +159,7 @@ func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...str
 	for health, n := range byHealth {
 		gauge(metricVolumes, float64(n), string(health))
 	}
+	gauge(metricFollowing, float64(len(slices.Collect(volumes.Following(r)))))
 	for project, used := range objects.Usages(r) {
 		gauge(metricObjects, float64(used.Objects), string(project))
 		gauge(metricObjectBytes, float64(used.Bytes), string(project))

@@ -20,7 +20,7 @@ func TestMetricsOfVolumes(t *testing.T) {
 		Spec: volumes.Spec{ID: "v", ProjectID: "p", TypeID: volumes.DefaultTypeID, SizeGiB: 3}})
 	require.NoError(t, err)
 	got := map[*prometheus.Desc]map[string]float64{metricVolumes: {}, metricStoreSize: {}, metricStoreFree: {},
-		metricStorePromised: {}, metricStoreUp: {}}
+		metricStorePromised: {}, metricStoreUp: {}, metricFollowing: {}}
 	collectVolumes(core.Stale(), func(d *prometheus.Desc, v float64, labels ...string) {
 		prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...) // checks the labels
 		got[d][fmt.Sprint(labels)] = v

@@ -140,16 +140,17 @@ type Server struct {
 	turns       turns
 	viewStreams hostStreams // of Network.Watch
 
-	broker   *broker.Broker
-	plans    broker.PlanQueue
-	leases   leases
-	renewals renewals
-	reports  beatReports
-	feed     *viewfeed.Feed
-	work     *workFeed
-	volumes  *volumeFeed
-	duties   duty.Runner
-	signals  dutySignals
+	broker         *broker.Broker
+	plans          broker.PlanQueue
+	leases         leases
+	renewals       renewals
+	reports        beatReports
+	feed           *viewfeed.Feed
+	work           *workFeed
+	volumes        *volumeFeed
+	followsGivenUp atomic.Int64 // for the metrics
+	duties         duty.Runner
+	signals        dutySignals
 	// withoutDuties takes functions to run while the duties are stopped; see monitorLeadership.
 	withoutDuties chan func()
 	// repeats keeps a restore from coming between the check of a repeatable command and its log entry.

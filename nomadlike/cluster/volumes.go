@@ -9,7 +9,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -236,4 +238,41 @@ func (s *Server) repairVolumes(ctx context.Context) error {
 	s.logger.Info("replacing copies of volumes on lost hosts", "volumes", len(ids))
 	_, err := volumes.VolumeRepair.Propose(ctx, asLeader{s}, &volumes.RepairRequest{VolumeIDs: ids, Now: now()})
 	return err
+}
+
+// followGuests brings the data of volumes to the hosts of their guests. A disabled host may be about to lose its
+// guests, and an older one would need each layer converted.
+func (s *Server) followGuests(ctx context.Context) error {
+	r := s.store.Snapshot()
+	if !settings.Reached(r, fsm.FormatLocality) {
+		return nil
+	}
+	plan := volumes.PlanFollows(r, now(), repairBatch, func(id structs.HostID) bool {
+		h := instances.GetHost(r, id)
+		return h == nil || h.Disabled || h.Format < fsm.FormatLocality
+	})
+	if len(plan.Begin)+len(plan.End) == 0 {
+		return nil
+	}
+	if _, err := volumes.VolumeFollow.Propose(ctx, asLeader{s}, plan); err != nil {
+		return err
+	}
+	for _, id := range plan.Begin {
+		s.logger.Info("volume follows its guest", "volume_id", id, "host_id", volumes.GetVolume(r, id).Hosts[0])
+	}
+	for _, id := range plan.End {
+		if v := volumes.GetVolume(r, id); v.FollowsTooLong(plan.Now) {
+			s.logger.Warn("volume has not reached its guest in time", "volume_id", id, "host_id", v.Following)
+			s.followsGivenUp.Add(1)
+		}
+	}
+	return nil
+}
+
+// pathTimeout is short, because the rest of a volume's status does not need its host.
+const pathTimeout = 2 * time.Second
+
+// VolumePath asks the host's store.
+func (s *Server) VolumePath(ctx context.Context, req *volumes.PathRequest) (*volumes.Path, error) {
+	return callHost[volumes.Path](ctx, s, req.HostID, pathTimeout, "Client.VolumePath", req)
 }

@@ -91,3 +91,8 @@ func (c *Core) Manageable(_ context.Context, req *volumes.ManageableRequest) ([]
 	}
 	return c.HostCalls.Manageable(req)
 }
+
+// VolumePath answers as a host that has lent the files.
+func (*Core) VolumePath(context.Context, *volumes.PathRequest) (*volumes.Path, error) {
+	return &volumes.Path{Kind: volumes.PathDirect}, nil
+}

@@ -45,8 +45,10 @@ const (
 	FormatRemaining Format = 15
 	// FormatOwners adds the purge of projects, and rules that keep guests and data until a successor is possible.
 	FormatOwners Format = 16
+	// FormatLocality lets the data of volumes follow their guests, and adds the extra spec for lending.
+	FormatLocality Format = 17
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatOwners
+	FormatCurrent = FormatLocality
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

@@ -101,7 +101,7 @@ func (s *Scheduler) Best(r *Request, n int) (best []Weight) {
 	for i, verdict := range found.verdicts {
 		if verdict == passes {
 			h := found.host(c, i)
-			best = append(best, Weight{Host: h.host, Total: h.weight(&all) + byJob(i)})
+			best = append(best, Weight{Host: h.host, Total: h.weight(&all) + byJob(i) + q.byVolumes(h.host.ID)})
 		}
 	}
 	slices.SortFunc(best, func(a, b Weight) int {
@@ -118,6 +118,9 @@ func (s *Scheduler) Best(r *Request, n int) (best []Weight) {
 		}
 		if best[i].Parts = parts; q.prefers() {
 			parts[jobWeigher] = byJob(host)
+		}
+		if weight := q.byVolumes(best[i].Host.ID); weight != 0 {
+			parts[volumeWeigher] = weight
 		}
 	}
 	return best

@@ -37,14 +37,15 @@ type Request struct {
 	Hints        []byte           // scheduler hints as a JSON object; empty if there are none
 	Move         *Move            // for an instance that already has a host; otherwise nil
 	Networks     []*networks.Network
-	Services     string     // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
-	EC2          bool       // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
-	Blackhole    bool       // networks.HasBlackhole of one of the networks
-	Restriction  string     // networks.Restriction of one of the ports, or ""
-	JobNeeds     string     // jobs.Group.NeedsOfHost of its slot, or ""
-	JobFormat    fsm.Format // jobs.Group.HostFormat
-	Restores     bool       // a backup is yet to be written to the guest
-	Stores       []string   // of the instance's volumes; "" is any store
+	Services     string          // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
+	EC2          bool            // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
+	Blackhole    bool            // networks.HasBlackhole of one of the networks
+	Restriction  string          // networks.Restriction of one of the ports, or ""
+	JobNeeds     string          // jobs.Group.NeedsOfHost of its slot, or ""
+	JobFormat    fsm.Format      // jobs.Group.HostFormat
+	Restores     bool            // a backup is yet to be written to the guest
+	Stores       []string        // of the instance's volumes; "" is any store
+	Shares       []volumes.Share // of the instance's volumes
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
 	HardwareError error
@@ -86,7 +87,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
 	req.Restores = ins.Incomplete != nil || op.Args.Restore != nil
-	req.Stores = volumes.InstanceStores(r, ins.ID)
+	req.Stores, req.Shares = volumes.InstanceStores(r, ins.ID), volumes.InstanceShares(r, ins.ID)
 	if hasEncryptedTPM(r, ins, flavor) { // an older host could not read its state
 		req.require(hardware.EncryptsTPM)
 	}

@@ -243,6 +243,9 @@ func (s *survey) best(c *Cache, q *query, random func(n int) int) int {
 		s.summarizeAll(c)
 		all = s.all()
 	}
+	if near := s.bestByVolumes(c, q, all.top); near >= 0 {
+		return near
+	}
 	if size := c.settings.HostSubsetSize; size > 1 && !q.prefers() { // chance would undo a job's spread
 		return s.anyOfBest(c, size, random)
 	}

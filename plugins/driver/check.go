@@ -57,6 +57,9 @@ func (c *Capabilities) checkMethods(d Driver) error {
 	if _, ok := d.(DiskOpener); ok {
 		known = append(known, MethodOpenDisks)
 	}
+	if _, ok := d.(VolumeBorrower); ok {
+		known = append(known, MethodSetVolumePath)
+	}
 	for i, m := range c.Methods {
 		if !slices.Contains(known, m) {
 			return wrong("capabilities", fmt.Sprintf("Methods[%d]", i), m,

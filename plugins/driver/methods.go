@@ -17,6 +17,9 @@ const MethodProbeGuestAgent = "ProbeGuestAgent"
 // MethodOpenDisks is the name that a DiskOpener adds to Capabilities.Methods.
 const MethodOpenDisks = "OpenDisks"
 
+// MethodSetVolumePath is the name that a VolumeBorrower adds to Capabilities.Methods.
+const MethodSetVolumePath = "SetVolumePath"
+
 // OptionalMethods returns the names of the Driver methods that a driver may lack, sorted: those of
 // Unsupported. Beside them, only the methods of optional interfaces belong in Capabilities.Methods.
 func OptionalMethods() []string {

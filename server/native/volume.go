@@ -68,7 +68,7 @@ func viewVolumeLayout(st state.Reader, v *volumes.Volume) *api.VolumeLayout {
 	}
 	for _, c := range v.Copies {
 		held := api.VolumeCopy{HostID: string(c.HostID), Down: true, Stale: c.Stale, StaleAt: stamp(c.StaleAt),
-			Leaving: c.Leaving}
+			Leaving: c.Leaving, Following: c.HostID == v.Following}
 		if s := volumes.GetStore(st, c.HostID, v.Store); s != nil {
 			held.Host, held.Down = s.Host, s.DownAt != 0
 		}
@@ -158,7 +158,33 @@ func showVolume(r *httpapi.Request) (any, error) {
 		return nil, volumes.NotFound("Volume", id)
 	}
 	admin := r.Caller.IsAdmin()
-	return viewVolume(v).withContext(st, v, admin).withMessages(st, v, admin), nil
+	view := viewVolume(v).withContext(st, v, admin).withMessages(st, v, admin)
+	view.Path = viewVolumePath(r, st, v)
+	return view, nil
+}
+
+// viewVolumePath returns nil for a volume without a guest.
+func viewVolumePath(r *httpapi.Request, st state.Reader, v *volumes.Volume) *api.VolumePath {
+	path := v.Path(st, structs.TimeOf(time.Now()))
+	if path.Kind == "" {
+		return nil
+	}
+	// Only the host knows whether it has lent the files, and whether it has got them back.
+	if path.Kind == volumes.PathDirect || (path.Kind == volumes.PathLocal && v.IsDirect(st)) {
+		actual, err := r.Core.VolumePath(r.Context(),
+			&volumes.PathRequest{HostID: v.Engine, VolumeID: v.ID, Store: v.Store})
+		if err != nil {
+			actual = &volumes.Path{Kind: "unknown", Why: "its host does not answer, or is not upgraded",
+				Detail: err.Error()}
+		}
+		if path.Kind == volumes.PathDirect || actual.Kind == volumes.PathDirect {
+			path = *actual
+		}
+	}
+	if !r.Caller.IsAdmin() {
+		path.Detail = ""
+	}
+	return &api.VolumePath{Kind: string(path.Kind), Reason: path.Why, Detail: path.Detail}
 }
 
 var recoverSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["host"],

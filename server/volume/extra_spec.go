@@ -86,11 +86,12 @@ func (s *Service) editSpecs(ctx context.Context, caller policy.Caller, rule *pol
 // checkOwnSpecs refuses unknown extra specs in Kilonova's scope. A misspelled one would be ignored, and
 // leave volumes with one copy.
 func checkOwnSpecs(e volumes.MapEdit) error {
+	known := []string{volumes.SpecCopies, volumes.SpecDistinctZones, volumes.SpecFollowGuest, volumes.SpecDirect}
 	for key := range e.Set {
-		if strings.HasPrefix(key, "kilonova:") && key != volumes.SpecCopies && key != volumes.SpecDistinctZones {
-			return volumes.Invalid("input received", "Unknown extra spec %s (want %s or %s).", key, volumes.SpecCopies,
-				volumes.SpecDistinctZones)
+		if strings.HasPrefix(key, "kilonova:") && !slices.Contains(known, key) {
+			return volumes.Invalid("input received", "Unknown extra spec %s (want %s).", key,
+				strings.Join(known, " or "))
 		}
 	}
-	return nil
+	return (&volumes.Type{ExtraSpecs: e.Set}).CheckSpeedSpecs() // the command does so only from its format on
 }

@@ -128,7 +128,7 @@ func (s *Service) Migrate(ctx context.Context, caller policy.Caller, id structs.
 			UserID: caller.UserID, Store: store.Name, HostID: store.HostID, Lock: lock})
 	}
 	return propose(ctx, s, volumes.VolumeMigrate, &volumes.MigrateRequest{Action: action(caller, id),
-		HostID: store.HostID})
+		HostID: store.HostID, Chosen: true})
 }
 
 // move begins a move to another store, which takes no snapshots along. The state knows only managed ones.

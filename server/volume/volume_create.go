@@ -49,7 +49,7 @@ func (s *Service) Create(ctx context.Context, caller policy.Caller, spec Spec) (
 		return nil, err
 	}
 	return volumes.VolumeCreate.Propose(ctx, s.core, &volumes.CreateRequest{Spec: *Fresh(*prepared),
-		RequestID: caller.RequestID, Now: now()})
+		Hinted: slices.Concat(spec.Hints.SameHost, spec.Hints.DifferentHost), RequestID: caller.RequestID, Now: now()})
 }
 
 // Prepare authorizes a new volume and resolves its references, for a command that creates it. The

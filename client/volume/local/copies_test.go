@@ -281,6 +281,27 @@ func TestGuestThatComesDuringARebuildKeepsItsDisk(t *testing.T) {
 	storetest.Fill(t, disk, 0, 7)
 }
 
+// The host of the guest stays involved, so no removal is assigned to it.
+func TestUnfinishedCopyGoesWhenItsAgentReturns(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, func(c *Config) { c.RebuildRate = mib }, "a")
+	disk := l.Attach("b")
+	l.snapshot("small")
+	fillLarge(t, disk, 30)
+	l.Update(func(layout *volumes.Layout) {
+		layout.Copies = append(layout.Copies, volumes.Copy{HostID: "b", Stale: true})
+	})
+	l.waitFor("the first layer", func() bool { return len(l.layerFiles("b")) > 0 })
+	l.cluster.Stop("b")
+	l.Update(func(layout *volumes.Layout) {
+		layout.Copies = layout.Copies[:1]
+		layout.Generation++
+	})
+	l.cluster.Start("b")
+	l.waitFor("the removal of the layer", func() bool { return len(l.layerFiles("b")) == 0 })
+	storetest.Fill(t, disk, 0, 7)
+}
+
 func TestRebuildKeepsTheSnapshotsThatACopyHas(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, nil, "a", "b")

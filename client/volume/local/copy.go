@@ -16,10 +16,10 @@ import (
 // error of a full disk on to the guest.
 const lowSpace = 256 * mib
 
-// engineHasCopy reports whether an engine on this host has the files open.
+// engineHasCopy reports whether an engine on this host has the files open, or a guest in its place.
 func (v *vol) engineHasCopy() bool {
 	e := v.run.get().Engine
-	return e != nil && len(e.Plan.Files) > 0 && v.daemon(engineDaemon).Running()
+	return v.isLent() || (e != nil && len(e.Plan.Files) > 0 && v.daemon(engineDaemon).Running())
 }
 
 // withLock calls f with the files locked. Daemons may have them open.
@@ -71,7 +71,7 @@ func (v *vol) interrupt(ctx context.Context, f func() error) error {
 // take the front, whose holder may be waiting for the host that waits for this call.
 func (v *vol) awaitOldEngine(ctx context.Context) error {
 	for {
-		if l, _ := v.current(); l == nil || l.Engine == v.host || !v.daemon(engineDaemon).Running() {
+		if l, _ := v.current(); l == nil || l.Engine == v.host || (!v.isLent() && !v.daemon(engineDaemon).Running()) {
 			return nil
 		}
 		v.frontWorker.wake()
@@ -267,7 +267,17 @@ func (v *vol) tendCopy(ctx context.Context) (again bool, err error) {
 		}
 		return errors.Join(v.ensureReplica(ctx), v.removeGarbage(), v.tidy())
 	})
-	return v.run.get().Replica != nil, err
+	return v.run.get().Replica != nil, errors.Join(err, v.dropUnfinished(ctx))
+}
+
+// dropUnfinished removes the layers of a copy that was given up before it was complete. The agent removes a copy only
+// if it sees that leave the layout, which it may have missed.
+func (v *vol) dropUnfinished(ctx context.Context) error {
+	l, _ := v.current()
+	if s := v.state.get(); l == nil || l.CopyOn(v.host) != nil || s.Top != "" || len(s.Frozen) == 0 {
+		return nil
+	}
+	return v.deleteCopy(ctx)
 }
 
 // ensureReplica restarts the replica with its address and key, so that the engine reconnects.

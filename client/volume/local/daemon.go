@@ -117,10 +117,23 @@ type command struct {
 	daemon qsd.Daemon
 	args   []string
 	files  map[string][]byte
+	// threaded says that the exports run in a thread of their own.
+	threaded bool
 }
 
+const (
+	exportThread = "exports"
+	// firstThreadedQEMU is the first major version that is known to survive a client that leaves an export in such
+	// a thread. QEMU 7.2 aborts.
+	firstThreadedQEMU = 10
+)
+
 func (v *vol) command(name string) *command {
-	return &command{daemon: v.daemon(name), files: map[string][]byte{}}
+	c := &command{daemon: v.daemon(name), files: map[string][]byte{}, threaded: qsd.Major() >= firstThreadedQEMU}
+	if c.threaded {
+		c.add("object", node{"qom-type": "iothread", "id": exportThread, "poll-max-ns": 0}) // polling gains nothing
+	}
+	return c
 }
 
 func (c *command) add(option string, value node) {
@@ -189,8 +202,12 @@ const (
 func exportID(name string) string { return "export." + name }
 
 func (c *command) export(name, nodeName string, a access) {
-	c.add("export", node{"type": "nbd", "id": exportID(name), "name": name,
-		"node-name": nodeName, "writable": a != readOnly, "writethrough": a == durable})
+	export := node{"type": "nbd", "id": exportID(name), "name": name,
+		"node-name": nodeName, "writable": a != readOnly, "writethrough": a == durable}
+	if c.threaded {
+		export["iothread"] = exportThread
+	}
+	c.add("export", export)
 }
 
 // start runs a daemon that is not running, and closes listener.

@@ -26,6 +26,13 @@
 // flushed when the guest asks if it would lose its power too, that is, if its own host has a copy;
 // otherwise the engine flushes each of them.
 //
+// # Loans
+//
+// If the only copy and the only guest of a volume are on this host and the servers offer it, the store lends the
+// files to the guest's QEMU, and no daemon runs. All work that needs an engine takes them back first. The run state
+// records each step before it is made, and the next store ends a loan that is not complete. QEMU's lock on the top
+// layer keeps an engine out meanwhile, and shows when the guest has ended.
+//
 // # Rules
 //
 //   - The engine never drops a copy by itself. Writes wait until the servers have marked the copy

@@ -10,8 +10,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -20,6 +22,9 @@ import (
 
 // gatewayExport is the engine's export for gateways. That of guests has the id of the volume.
 const gatewayExport = "for.gateways"
+
+// noStatusNode fails all questions for holes; see enginePlan.Solid.
+const noStatusNode = "no-status"
 
 // enginePlan has everything whose change needs a new engine.
 type enginePlan struct {
@@ -33,6 +38,9 @@ type enginePlan struct {
 	Gateways  []string
 	WriteRate int64
 	Filling   bool `json:",omitempty"` // see volumes.Layout
+	// Solid says that the engine reports no holes. QEMU's server asks for them before each read, and a quorum asks
+	// all its members.
+	Solid bool `json:",omitempty"`
 }
 
 type engineRecord struct {
@@ -53,6 +61,7 @@ func (v *vol) plan(l *volumes.Layout) enginePlan {
 	if !slices.Equal(p.Members, []structs.HostID{v.host}) {
 		p.Generation = l.Generation
 	}
+	p.Solid = len(p.Members) > 1 && p.Files != nil && r.Use == useGuest && v.wantHoles.Load() == 0
 	for _, host := range slices.Sorted(maps.Keys(r.Gateways)) {
 		p.Gateways = append(p.Gateways, r.Gateways[host].id())
 	}
@@ -168,8 +177,15 @@ func (v *vol) addEngineNodes(c *command, p enginePlan, opened []*response) strin
 		c.blockdev(root, node{"driver": "quorum", "children": children, "vote-threshold": len(children),
 			"read-pattern": "fifo"})
 	}
+	if p.Solid { // a quorum answers "data" when its child cannot tell
+		rule := node{"event": "none", "iotype": "block-status", "errno": int(syscall.EOPNOTSUPP), "immediately": true}
+		c.blockdev(noStatusNode, node{"driver": "blkdebug", "image": root, "inject-error": []node{rule}})
+		root = "solid"
+		c.blockdev(root, node{"driver": "quorum", "children": []string{noStatusNode}, "vote-threshold": 1,
+			"read-pattern": "fifo"})
+	}
 	if p.WriteRate > 0 {
-		// However small a write is, it adds a whole cluster to the top layer.
+		// However small a write is, it can add a whole cluster to the top layer.
 		c.add("object", node{"qom-type": "throttle-group", "id": "rebuild",
 			"limits": node{"bps-write": p.WriteRate, "iops-write": max(p.WriteRate/clusterSize, 1)}})
 		c.blockdev("throttle", node{"driver": "throttle", "throttle-group": "rebuild", "file": root})
@@ -275,17 +291,36 @@ func (v *vol) closeExports(ctx context.Context) error {
 	}
 }
 
+// quorumFailure is a request that has failed on a child of a quorum.
+type quorumFailure struct {
+	Node        string `json:"node-name"`
+	Type, Error string
+}
+
+// failureIn returns the zero value for another event.
+func failureIn(event qsd.Event) (f quorumFailure) {
+	if event.Name == "QUORUM_REPORT_BAD" {
+		_ = json.Unmarshal(event.Data, &f)
+	}
+	return f
+}
+
+// dropNoise bounds the events of a solid engine, which reports noStatusNode once a second.
+func (v *vol) dropNoise() error {
+	if e := v.run.get().Engine; e == nil || !e.Plan.Solid {
+		return nil
+	}
+	return v.daemon(engineDaemon).DropEvents(func(event qsd.Event) bool {
+		node := failureIn(event).Node
+		return node != "" && node != noStatusNode
+	})
+}
+
 // reportedErrors returns the members on which a request of the engine has failed.
 func (v *vol) reportedErrors(e *engineRecord) failures {
 	failed := failures{}
 	for _, event := range v.daemon(engineDaemon).Events() {
-		var report struct {
-			Node        string `json:"node-name"`
-			Type, Error string
-		}
-		if event.Name != "QUORUM_REPORT_BAD" || json.Unmarshal(event.Data, &report) != nil {
-			continue
-		}
+		report := failureIn(event)
 		for i, host := range e.Plan.Members {
 			if report.Node == memberNode(i) {
 				failed[host] = fmt.Errorf("a %s has failed: %s", report.Type, report.Error)
@@ -355,6 +390,11 @@ func (v *vol) probe(ctx context.Context, export string) error {
 
 // paused calls f while the engine is stopped and has completed its writes.
 func (v *vol) paused(ctx context.Context, l *volumes.Layout, f func() error) error {
+	if v.run.get().Loan != nil {
+		if err := v.takeBack(ctx, l); err != nil {
+			return err
+		}
+	}
 	if _, _, err := v.survey(ctx, l); err != nil {
 		return err
 	}

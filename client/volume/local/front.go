@@ -91,6 +91,17 @@ func (v *vol) converge(ctx context.Context, l *volumes.Layout) error {
 	if err := v.dismissUsers(l); err != nil {
 		return err
 	}
+	switch {
+	case v.run.get().Loan == nil:
+		return v.runDaemons(ctx, l)
+	case v.keepsLoan(l):
+		return nil
+	}
+	return v.takeBack(ctx, l)
+}
+
+// runDaemons is converge for a volume whose files no guest has.
+func (v *vol) runDaemons(ctx context.Context, l *volumes.Layout) error {
 	r := v.run.get()
 	if l.Engine == v.host && r.inUse() {
 		if err := v.ensureEngine(ctx, l); err != nil {
@@ -188,7 +199,7 @@ func (v *vol) closeListener() {
 	}
 }
 
-// tendFront converges, reports a rebuilt copy, and checks that the data path answers.
+// tendFront converges, reports a rebuilt copy, lends the files, and checks that the data path answers.
 func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
 	err = v.withFront(ctx, func(ctx context.Context, l *volumes.Layout) error {
 		if err := v.converge(ctx, l); err != nil || l.Engine != v.host {
@@ -201,7 +212,7 @@ func (v *vol) tendFront(ctx context.Context) (again bool, err error) {
 			return v.changeCopies(ctx, l, &volumes.CopyChange{})
 		}
 		again, err = v.checkIdle(ctx, l)
-		return err
+		return errors.Join(err, v.dropNoise(), v.lendIfDue(ctx, l))
 	})
 	if l, _ := v.current(); l == nil { // not yet known, or deleted
 		return false, nil

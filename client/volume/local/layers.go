@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
@@ -18,7 +19,9 @@ import (
 // takes effect with one write of the state.
 
 const (
-	clusterSize = 64 << 10 // the default of qcow2
+	clusterSize = 64 << 10 // the default of qcow2, and the unit of bitmaps and transfers
+	// tableSlice is how much of a qcow2 table is read and written at a time, in place of a whole cluster.
+	tableSlice  = 4096
 	layerSuffix = ".qcow2"
 	tempPrefix  = "tmp-"
 )
@@ -50,28 +53,46 @@ func (s *Store) chain(paths []string) node {
 	var top node
 	for i, path := range paths {
 		file := node{"driver": "file", "filename": path, "cache": node{"direct": s.directIO()}, "discard": "unmap"}
+		if s.nativeAIO() {
+			file["aio"] = "native"
+		}
 		if i < len(paths)-1 {
 			file["locking"] = "off"
 		}
 		if isRaw(path) {
 			top = node{"driver": "raw", "file": file, "discard": "unmap"}
 		} else {
-			top = node{"driver": "qcow2", "file": file, "backing": top}
+			top = node{"driver": "qcow2", "file": file, "backing": top, "l2-cache-entry-size": tableSlice}
 		}
 	}
 	return top
 }
 
-func virtualSize(path string) (int64, error) {
+// nativeAIO reports whether a process that opens layers should use Linux's own asynchronous I/O.
+func (s *Store) nativeAIO() bool { return s.directIO() && aio.HasRoom(os.DirFS("/")) }
+
+func readHeader(path string) (*qemuimg.Header, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return 0, structs.Errorf(structs.KindNotFound, "a layer is missing: %w", err)
+		return nil, missingLayer(err)
 	}
 	defer func() { _ = f.Close() }()
+	return qemuimg.ReadHeader(f)
+}
+
+func missingLayer(cause error) error {
+	return structs.Errorf(structs.KindNotFound, "a layer is missing: %w", cause)
+}
+
+func virtualSize(path string) (int64, error) {
 	if isRaw(path) {
-		return f.Seek(0, io.SeekEnd)
+		info, err := os.Stat(path)
+		if err != nil {
+			return 0, missingLayer(err)
+		}
+		return info.Size(), nil
 	}
-	h, err := qemuimg.ReadHeader(f)
+	h, err := readHeader(path)
 	if err != nil {
 		return 0, err
 	}

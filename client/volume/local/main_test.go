@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -35,6 +36,7 @@ func needQEMU(t testing.TB) {
 			testtool.Missing(t, err.Error())
 		}
 	}
+	_ = aio.Raise() // as an agent does; without root the daemons use threads
 }
 
 // qemuIO runs a command of qemu-io on a layer, with the backing file that its header names.
@@ -65,9 +67,10 @@ func open(t testing.TB, configure func(*Config)) storetest.Open {
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	places := map[string]storetest.Config{
-		"one copy":        {Copies: []structs.HostID{"a"}, Guest: "a"},
-		"one remote copy": {Copies: []structs.HostID{"a"}, Guest: "b"},
-		"two copies":      {Copies: []structs.HostID{"a", "b"}, Guest: "a"},
+		"one copy":                {Copies: []structs.HostID{"a"}, Guest: "a"},
+		"one remote copy":         {Copies: []structs.HostID{"a"}, Guest: "b"},
+		"engine without the copy": {Copies: []structs.HostID{"a"}, Guest: "b", EngineAtGuest: true},
+		"two copies":              {Copies: []structs.HostID{"a", "b"}, Guest: "a"},
 	}
 	if *long {
 		places["two remote copies"] = storetest.Config{Copies: []structs.HostID{"a", "b"}, Guest: "c"}

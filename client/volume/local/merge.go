@@ -107,7 +107,7 @@ func (v *vol) isBeingRead() bool {
 // isServed reports whether a daemon writes to the top layer, or is about to.
 func (v *vol) isServed() bool {
 	r := v.run.get()
-	return r.Replica != nil || r.Engine != nil || len(r.Opened) > 0
+	return r.Replica != nil || r.Engine != nil || r.Loan != nil || len(r.Opened) > 0
 }
 
 // beginMerge returns the function that merges the layer above i into i. The caller holds files, and

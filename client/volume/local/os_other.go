@@ -17,3 +17,5 @@ func supportsDirectIO(string) bool { return false }
 func sendAtOnce(*net.TCPListener) error { return nil }
 
 func bootID() string { return "" }
+
+func isLocked(string) bool { return true }

@@ -64,6 +64,8 @@ type request struct {
 	Freeze   bool               `codec:"fr,omitempty"` // the read includes the top layer
 	Have     []string           `codec:"h,omitempty"`  // the tokens of the reader's layers
 	Raw      bool               `codec:"ra,omitempty"` // the reader knows raw layers
+	// Subclusters says that the reader knows layers with subclusters, and layerInfo.Sparse.
+	Subclusters bool `codec:"sc,omitempty"`
 
 	// stillWanted asks the sender whether it still waits. It is nil for requests of this host.
 	stillWanted func() error
@@ -98,7 +100,8 @@ type layerInfo struct {
 	// Length is the size of the file that follows the response to a read; 0 if the reader has the data.
 	Length    int64 `codec:"l,omitempty"`
 	Allocated int64 `codec:"a,omitempty"`
-	Raw       bool  `codec:"r,omitempty"` // the file follows as sendRaw writes it
+	Raw       bool  `codec:"r,omitempty"`  // the layer is raw, and follows as sendSparse writes it
+	Sparse    bool  `codec:"sp,omitempty"` // a qcow2 file follows like that, too
 }
 
 func send(w io.Writer, message any) error {

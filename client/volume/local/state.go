@@ -62,6 +62,7 @@ type runState struct {
 	Forwarder *session                    `json:",omitempty"`
 	Gateways  map[structs.HostID]endpoint `json:",omitempty"`
 	Replica   *session                    `json:",omitempty"`
+	Loan      *loan                       `json:",omitempty"`
 	// Unflushed says that guests may have writes acknowledged that a copy would lose with its power.
 	Unflushed bool `json:",omitempty"`
 	// Listening says that the guests' socket has not been taken from the engine or forwarder.
@@ -221,7 +222,8 @@ func (v *vol) updateRun(change func(*runState)) error {
 }
 
 func (r runState) empty() bool {
-	return !r.inUse() && r.Engine == nil && r.Forwarder == nil && r.Replica == nil && len(r.Opened) == 0
+	return !r.inUse() && r.Engine == nil && r.Forwarder == nil && r.Replica == nil && r.Loan == nil &&
+		len(r.Opened) == 0
 }
 
 // recordGeneration makes the host refuse lower generations also after a restart.

@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 const (
@@ -47,7 +48,9 @@ type Config struct {
 	// ReserveGiB is the free space below which the host accepts no new copy.
 	ReserveGiB int64
 	Cluster    volume.Cluster
-	Logger     hclog.Logger
+	// Guests borrows the files of the volumes that are offered. Without it none are lent.
+	Guests driver.VolumeBorrower
+	Logger hclog.Logger
 
 	// CheckInterval is the time between checks of the daemons of a volume. The default is 1 s.
 	CheckInterval time.Duration
@@ -61,7 +64,7 @@ type Config struct {
 	RebuildRate int64
 }
 
-// Store keeps volumes as files. It implements volume.Replicator and volume.Tracker.
+// Store keeps volumes as files. It implements volume.Replicator, volume.Tracker and volume.Shortcutter.
 type Store struct {
 	cfg      Config
 	guestUID int    // -1 for the agent's user
@@ -79,13 +82,16 @@ type Store struct {
 	cancel context.CancelFunc
 	users  sync.WaitGroup // of volumes
 
+	borrowers sync.Map // structs.InstanceID by volume
+
 	mu      sync.Mutex
 	volumes map[structs.VolumeID]*vol
 }
 
 var (
-	_ volume.Replicator = (*Store)(nil)
-	_ volume.Tracker    = (*Store)(nil)
+	_ volume.Replicator  = (*Store)(nil)
+	_ volume.Shortcutter = (*Store)(nil)
+	_ volume.Tracker     = (*Store)(nil)
 )
 
 // New returns a store. It adopts the processes of an earlier one when it learns of their volumes.

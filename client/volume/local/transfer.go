@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
-	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -45,7 +44,7 @@ func (v *vol) read(ctx context.Context, id structs.SnapshotID, freeze bool) (_ [
 		v.stopMerge()
 		v.mergeRounds = 0
 		if top := v.state.get().Top; top != "" {
-			freeze = freeze && !isEmpty(v.path(top))
+			freeze = freeze && (v.isLent() || !isEmpty(v.path(top))) // a guest caches the tables
 			return nil
 		}
 		return v.noData()
@@ -83,12 +82,7 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 	for i, l := range layers {
 		info := layerInfo{Token: l.Token, Snapshot: l.Snapshot}
 		if i >= known {
-			var f *os.File
-			if info.Raw = isRaw(l.File) && r.Raw; info.Raw == isRaw(l.File) {
-				f, err = os.Open(v.path(l.File))
-			} else {
-				f, err = v.openAsQcow2(ctx, v.path(l.File))
-			}
+			f, err := v.openFor(ctx, r, v.pathsOf(layers[:i+1]), &info)
 			if err != nil {
 				return err
 			}
@@ -111,8 +105,8 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 			}
 			return err
 		}
-		if info := answer.Layers[known+i]; err == nil && info.Raw {
-			err = sendRaw(conn, f, sendRange)
+		if info := answer.Layers[known+i]; err == nil && (info.Raw || info.Sparse) {
+			err = sendSparse(conn, f, sendRange)
 		} else if err == nil {
 			err = sendRange(0, info.Length)
 		}
@@ -154,7 +148,8 @@ func (s *Store) download(ctx context.Context, host structs.HostID, r *request,
 	defer cancel()
 	watchdog := time.AfterFunc(s.stallTimeout(), cancel)
 	defer watchdog.Stop()
-	r.Op, r.Raw = opRead, true
+	r.Op = opRead
+	r.Raw, r.Subclusters = true, true
 	return s.exchange(ctx, host, r, func(answer *response, data io.Reader) error {
 		if err := checkSize(answer.Size / gib); err != nil {
 			return err
@@ -175,34 +170,32 @@ func (d *download) next(ctx context.Context, info layerInfo, dir string, lowest 
 	if path = filepath.Join(dir, randomName()+layerSuffix); info.Raw {
 		path = filepath.Join(dir, randomName()+rawSuffix)
 	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return "", err
 	}
-	if info.Raw {
-		err = d.receiveRaw(ctx, f, info.Length)
+	if info.Raw || info.Sparse {
+		err = d.receiveSparse(ctx, f, info.Length)
 	} else {
-		err = d.receive(ctx, f, volume.Extent{Length: info.Length}, d.cleanHeader)
+		err = d.receive(ctx, f, volume.Extent{Length: info.Length})
 	}
 	if err == nil {
 		err = f.Truncate(info.Length)
 	}
+	if err == nil && !info.Raw {
+		err = checkLayer(f, d.size)
+	}
 	return path, errors.Join(err, f.Close())
 }
 
-// receive writes the next bytes to an extent of f, except for zeros. first, if set, sees the first cluster.
-func (d *download) receive(ctx context.Context, f *os.File, e volume.Extent, first func([]byte) error) error {
+// receive writes the next bytes to an extent of f, except for zeros.
+func (d *download) receive(ctx context.Context, f *os.File, e volume.Extent) error {
 	size := min(clusterSize, e.Length)
 	buffer, zeros := make([]byte, size), make([]byte, size)
 	for done := int64(0); done < e.Length; done += size {
 		chunk := buffer[:min(size, e.Length-done)]
 		if _, err := io.ReadFull(d.data, chunk); err != nil {
 			return err
-		}
-		if done == 0 && first != nil {
-			if err := first(chunk); err != nil {
-				return err
-			}
 		}
 		if !bytes.Equal(chunk, zeros[:len(chunk)]) {
 			if _, err := f.WriteAt(chunk, e.Offset+done); err != nil {
@@ -213,18 +206,6 @@ func (d *download) receive(ctx context.Context, f *os.File, e volume.Extent, fir
 			return err
 		}
 	}
-	return nil
-}
-
-func (d *download) cleanHeader(chunk []byte) error {
-	h, err := qemuimg.ReadHeader(bytes.NewReader(chunk))
-	if err != nil {
-		return err
-	}
-	if h.Version != 3 || h.Incompatible != 0 || 1<<h.ClusterBits != clusterSize || h.Size <= 0 || h.Size > d.size {
-		return structs.Errorf(structs.KindInvalid, "the received qcow2 file is not a layer of the volume")
-	}
-	clear(chunk[8:20]) // the offset and the length of the backing file's name
 	return nil
 }
 

@@ -42,6 +42,8 @@ type vol struct {
 	gate      []net.Conn // in the queue of listener
 	openSince time.Time  // since when the copy of an idle volume is known to be open
 
+	lending lending
+
 	// files guards the layers, the replica and the following fields. Its holder never waits for
 	// the front of any host.
 	files       semaphore
@@ -54,6 +56,8 @@ type vol struct {
 
 	pulling   semaphore    // held while the copy is created or receives layers
 	writeRate atomic.Int64 // limits the guests so that a rebuild can end; 0 is no limit
+
+	wantPlain, wantHoles atomic.Int32 // calls of KeepPlain that have not been released
 
 	frontWorker, copyWorker, mergeWorker, rebuildWorker *worker
 }

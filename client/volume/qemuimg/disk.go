@@ -104,6 +104,9 @@ type Header struct {
 	Incompatible  uint64 // feature bits, since version 3
 }
 
+// Subclusters is the bit of Header.Incompatible that a file of CreateOverlay has.
+const Subclusters = 1 << 4
+
 // ReadHeader reads the header of a qcow2 file. Other formats, encrypted files and files with their
 // data in another file are KindInvalid.
 func ReadHeader(r io.Reader) (*Header, error) {

@@ -140,6 +140,18 @@ func Create(ctx context.Context, path string, size int64) error {
 	return err
 }
 
+// OverlayCluster is the size of the clusters in a file of CreateOverlay.
+const OverlayCluster = 128 << 10
+
+// CreateOverlay makes an empty qcow2 file with subclusters of 4 KiB, so that a first write of that size
+// copies nothing from the file below.
+func CreateOverlay(ctx context.Context, path string, size int64) error {
+	_, err := run(ctx, Disk{}, "create", "-f", "qcow2", "-o",
+		fmt.Sprint("extended_l2=on,cluster_size=", OverlayCluster),
+		literal(path), strconv.FormatInt(size, 10))
+	return err
+}
+
 // LUKSHeader makes a file at path that begins with a LUKS header, and returns its disk and the length
 // of the header. A larger disk to which it is copied has a larger payload. The key derivation is
 // short, so the passphrase must be random.

@@ -5,7 +5,6 @@ package qsd
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -33,9 +32,9 @@ const (
 // ListenerFD is the number under which the daemon has the listener that was passed to Start.
 const ListenerFD = "6"
 
-// keepBuffers makes glibc keep up to 32 MiB of freed memory. It would return the buffer of each large
+// keepBuffers makes glibc keep up to 64 MiB of freed memory. It would return the buffer of each large
 // request to the kernel, and the next one would take a fault for every page.
-var keepBuffers = []string{"MALLOC_MMAP_THRESHOLD_=8388608", "MALLOC_TRIM_THRESHOLD_=33554432"}
+const keepBuffers = "GLIBC_TUNABLES=glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=67108864"
 
 // Daemon is the directory of a daemon, which may or may not be running. Callers must not run Start
 // concurrently with Start or Kill.
@@ -115,7 +114,7 @@ func (d Daemon) spawn(in Inherited, listener *os.File, args []string) error {
 		keep(feed, err), listener, input}
 	cmd.ExtraFiles = append(cmd.ExtraFiles, in.Files...)
 	cmd.Stdout, cmd.Stderr = keep(os.Create(d.path(eventsFile))), keep(os.Create(d.path(logFile)))
-	cmd.Dir, cmd.Env = "/", slices.Concat(os.Environ(), in.Env, []string{"LC_ALL=C"}, keepBuffers)
+	cmd.Dir, cmd.Env = "/", slices.Concat(os.Environ(), in.Env, []string{"LC_ALL=C", keepBuffers})
 	if failures != nil {
 		return failures
 	}
@@ -230,23 +229,4 @@ func withShortPath(path string, f func(short string) error) error {
 	}
 	defer func() { _ = dir.Close() }()
 	return f(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
-}
-
-// Event is an event of QMP.
-type Event struct {
-	Name string          `json:"event"`
-	Data json.RawMessage `json:"data"`
-}
-
-// Events returns the events since the last Start, also those of a daemon that has exited.
-func (d Daemon) Events() []Event {
-	text, _ := os.ReadFile(d.path(eventsFile))
-	var events []Event
-	for line := range bytes.Lines(text) {
-		var e Event
-		if json.Unmarshal(line, &e) == nil && e.Name != "" {
-			events = append(events, e)
-		}
-	}
-	return events
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
@@ -95,4 +96,27 @@ func TestDaemonSurvivesClientsThatGiveUp(t *testing.T) {
 		cancel()
 	}
 	require.NoError(t, d.Call(t.Context(), "query-version", nil, nil))
+}
+
+func TestDroppedEventsTakeNoRoom(t *testing.T) {
+	t.Parallel()
+	d := Daemon(t.TempDir())
+	f, err := os.Create(d.path(eventsFile))
+	require.NoError(t, err)
+	defer f.Close()
+	write := func(text string) {
+		_, err := f.WriteString(text)
+		require.NoError(t, err)
+	}
+	noise := strings.Repeat(`{"event": "NOISE"}`+"\r\n", 2000)
+	matters := func(e Event) bool { return e.Name == "FAILURE" }
+	write(noise)
+	require.NoError(t, d.DropEvents(matters))
+	require.Empty(t, d.Events())
+	write(noise + `{"event": "FAI`)
+	require.NoError(t, d.DropEvents(matters))
+	require.Less(t, diskspace.Allocated(f.Name()), int64(maxEventBytes))
+	write(`LURE"}` + "\r\n" + noise)
+	require.NoError(t, d.DropEvents(matters))
+	require.Equal(t, "FAILURE", d.Events()[0].Name)
 }

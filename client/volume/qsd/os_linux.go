@@ -2,6 +2,7 @@ package qsd
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -42,3 +43,17 @@ func ownSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: 
 
 // killSession kills a process that was started with ownSession, and its children.
 func killSession(cmd *exec.Cmd) { _ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
+
+// punchHole frees the first bytes of a file, which then read as zeros.
+func punchHole(f *os.File, length int64) error {
+	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, length)
+}
+
+// skipHole moves to the first data of a file, and returns its offset.
+func skipHole(f *os.File) int64 {
+	offset, err := f.Seek(0, unix.SEEK_DATA)
+	if errors.Is(err, unix.ENXIO) {
+		offset, _ = f.Seek(0, io.SeekEnd)
+	}
+	return offset
+}

@@ -15,3 +15,7 @@ func isLocked(string) bool { return false }
 func ownSession(*exec.Cmd) {}
 
 func killSession(cmd *exec.Cmd) { _ = cmd.Process.Kill() }
+
+func punchHole(*os.File, int64) error { return errors.ErrUnsupported }
+
+func skipHole(*os.File) int64 { return 0 }

@@ -49,6 +49,8 @@ type Cluster struct {
 	root string
 	// shared identifies the storage of stores that share one.
 	shared string
+	// EngineAtGuest gives the only user of a volume with one copy its engine. Set it before the first volume.
+	EngineAtGuest bool
 
 	untilCrash atomic.Int64 // steps
 	restarts   sync.WaitGroup

@@ -29,6 +29,8 @@ type Config struct {
 	// storage, Copies are two hosts that may get the engine, and Guest is the first of them.
 	Copies []structs.HostID
 	Guest  structs.HostID
+	// EngineAtGuest runs the engine of a single copy on Guest, in place of a gateway and a forwarder.
+	EngineAtGuest bool
 	// NoData is for a store that keeps nothing beyond its process. Other stores must return NBD disks
 	// on unix sockets.
 	NoData bool
@@ -67,6 +69,7 @@ func Run(t *testing.T, cfg Config) {
 			t.Parallel()
 			s := &suite{T: t, Config: cfg}
 			s.cluster = NewCluster(t, cfg.Open, s.hosts()...)
+			s.cluster.EngineAtGuest = cfg.EngineAtGuest
 			test(s)
 		})
 	}

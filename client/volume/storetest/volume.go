@@ -88,6 +88,10 @@ func (v *Volume) Must(host structs.HostID, m Method) {
 func (v *Volume) Use(hosts ...structs.HostID) {
 	v.Update(func(l *volumes.Layout) {
 		l.Use(hosts...)
+		if v.cluster.EngineAtGuest && len(hosts) == 1 && len(l.Copies) == 1 && l.Engine != hosts[0] {
+			l.Engine = hosts[0]
+			l.Generation++
+		}
 		if l.Shared != "" && len(hosts) > 0 && !slices.Contains(hosts, l.Engine) {
 			l.TakeOver(hosts[0], 1)
 		}

@@ -27,8 +27,8 @@ func DiskAlias(role Role) string { return AliasPrefix + "disk-" + string(role) }
 
 // addDisks adds the disks in the order in which the guest is to see them.
 func (b *builder) addDisks() {
-	if b.Settings.DiskIO == "native" && b.Host.CacheMode != "none" && b.Host.CacheMode != "directsync" {
-		b.fail("disk_io native needs disk_cache none or directsync, and this host uses %s", b.Host.CacheMode)
+	if err := b.Settings.CheckCache(b.Host.CacheMode); err != nil {
+		b.fail("%v", err)
 	}
 	ordered, boot := b.Disks, []Role{Root, ISO}
 	if i := slices.IndexFunc(ordered, func(d Disk) bool { return d.Role == Rescue }); i >= 0 {
@@ -121,7 +121,7 @@ func (b *builder) drive(d *Disk, device, bus string) libvirtxml.DomainDisk {
 	disk := libvirtxml.DomainDisk{
 		Device: device, Source: d.Source(), BackingStore: d.BackingStore(),
 		Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: d.Format, Cache: b.Host.CacheMode,
-			IO: b.Settings.DiskIO},
+			IO: b.Settings.diskIO(b.Host, b.Host.CacheMode)},
 		Target: &libvirtxml.DomainDiskTarget{Bus: bus},
 		Serial: string(d.Role),
 		Alias:  &libvirtxml.DomainAlias{Name: DiskAlias(d.Role)},
@@ -142,10 +142,23 @@ func (b *builder) drive(d *Disk, device, bus string) libvirtxml.DomainDisk {
 // addSCSIController adds a controller if a disk needs one or the image names one.
 func (b *builder) addSCSIController() {
 	model := b.booted("hw_scsi_model").model(b.Host, scsiModels)
-	if model != "" || b.usesBus("scsi") {
-		b.devices.Controllers = append(b.devices.Controllers,
-			libvirtxml.DomainController{Type: "scsi", Index: new(uint(0)), Model: cmp.Or(model, "virtio-scsi")})
+	if model == "" && !b.usesBus("scsi") {
+		return
 	}
+	controller := scsiController(cmp.Or(model, "virtio-scsi"), *b.Settings.DiskIOThread)
+	if controller.Driver != nil {
+		b.domain.IOThreads = 1
+	}
+	b.devices.Controllers = append(b.devices.Controllers, *controller)
+}
+
+// scsiController returns the first controller of a guest. Only virtio-scsi can use a thread of its own.
+func scsiController(model string, ioThread bool) *libvirtxml.DomainController {
+	controller := &libvirtxml.DomainController{Type: "scsi", Index: new(uint(0)), Model: model}
+	if ioThread && model == "virtio-scsi" {
+		controller.Driver = &libvirtxml.DomainControllerDriver{IOThread: 1}
+	}
+	return controller
 }
 
 func (b *builder) usesBus(bus string) bool {

@@ -58,6 +58,7 @@ type Host struct {
 	VirtType  string // kvm, qemu or LXC
 	Emulator  string
 	CacheMode string
+	LacksAIO  bool     // the kernel has no room for further contexts of native AIO
 	Machines  []string // nil if not known
 	Devices   []string // QEMU's names of its devices; nil if not known
 	// MissingProtocols are those of iscsi, nfs and rbd for which QEMU has no block driver.

@@ -24,9 +24,10 @@ type Settings struct {
 	MachineType string `json:"machine_type"`
 	// SparePCIePorts is how many devices can be attached to a running q35 guest. Default: 12.
 	SparePCIePorts *int `json:"spare_pcie_ports"`
-	// DiskIO is how QEMU reads and writes disks: threads (default), native or io_uring.
+	// DiskIO is how QEMU reads and writes disks: threads (default), native, io_uring, or auto for native where
+	// that is possible and threads elsewhere.
 	DiskIO string `json:"disk_io"`
-	// DiskIOThread serves a guest's virtio disks outside QEMU's main loop. Default: true.
+	// DiskIOThread serves a guest's disks on virtio and virtio-scsi outside QEMU's main loop. Default: true.
 	DiskIOThread *bool `json:"disk_io_thread"`
 	// TBCacheMiB bounds QEMU's cache of translated code per guest, in MiB, under emulation.
 	// Default: 64. 0 leaves the size to QEMU, which takes a good part of the guest's own memory's
@@ -68,8 +69,8 @@ func (cfg *Settings) Check(virtType string) error {
 			"pc-i440fx-7.2", cfg.MachineType)
 	case *cfg.SparePCIePorts < 0 || *cfg.SparePCIePorts > 32:
 		return invalid("invalid spare_pcie_ports %d (want 0 to 32)", *cfg.SparePCIePorts)
-	case !slices.Contains([]string{"threads", "native", "io_uring"}, cfg.DiskIO):
-		return invalid("disk_io %q is not known; it may be threads, native, io_uring", cfg.DiskIO)
+	case !slices.Contains([]string{"threads", "native", "io_uring", "auto"}, cfg.DiskIO):
+		return invalid("disk_io %q is not known; it may be threads, native, io_uring, auto", cfg.DiskIO)
 	case *cfg.TBCacheMiB < 0:
 		return invalid("tb_cache_mib %d is negative; 0 leaves the size to QEMU", *cfg.TBCacheMiB)
 	case cfg.VNC != "socket" && cfg.VNC != "none" && net.ParseIP(cfg.VNC) == nil:
@@ -86,6 +87,27 @@ func (cfg *Settings) Check(virtType string) error {
 	}
 	return nil
 }
+
+// diskIO returns how QEMU reads and writes a file or block device of a host that has a cache mode.
+func (cfg *Settings) diskIO(host *Host, cache string) string {
+	switch {
+	case cfg.DiskIO != "auto" && cfg.DiskIO != "native":
+		return cfg.DiskIO
+	case !bypassesCache(cache), cfg.DiskIO == "auto" && host.LacksAIO:
+		return "threads"
+	}
+	return "native"
+}
+
+// CheckCache refuses a cache mode with which DiskIO does not work.
+func (cfg *Settings) CheckCache(mode string) error {
+	if cfg.DiskIO == "native" && !bypassesCache(mode) {
+		return invalid("disk_io native needs disk_cache none or directsync, and this host uses %s", mode)
+	}
+	return nil
+}
+
+func bypassesCache(mode string) bool { return mode == "none" || mode == "directsync" }
 
 // BasicCPU is a model that lacks x86-64-v2, without which RHEL 9 does not boot. No new guest gets it
 // by default, and a guest that has it keeps it unless the settings name another.

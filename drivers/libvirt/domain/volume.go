@@ -73,6 +73,7 @@ func VolumeID(disk *libvirtxml.DomainDisk) string {
 // volumeOptions are what a guest and its host decide of each volume.
 type volumeOptions struct {
 	host            *Host
+	settings        *Settings
 	instanceID      string
 	diskBus, cdBus  string // for a volume that names none
 	family          string // of the machine
@@ -88,8 +89,8 @@ func (b *builder) addVolumes(diskBus, cdBus string) {
 	if root != nil && !root.CDROM {
 		diskBus = cmp.Or(root.Bus, diskBus)
 	}
-	options := volumeOptions{host: b.Host, instanceID: b.Spec.InstanceID, diskBus: diskBus, cdBus: cdBus,
-		family: familyOf(b.machine()), ioThread: *b.Settings.DiskIOThread}
+	options := volumeOptions{host: b.Host, settings: b.Settings, instanceID: b.Spec.InstanceID, diskBus: diskBus,
+		cdBus: cdBus, family: familyOf(b.machine()), ioThread: *b.Settings.DiskIOThread}
 	seen := map[string]bool{}
 	for i := range b.Spec.Volumes {
 		v := &b.Spec.Volumes[i]
@@ -120,9 +121,10 @@ func (b *builder) addVolumes(diskBus, cdBus string) {
 
 // VolumeFor returns the disk that adds a volume to a guest that is defined already. It has the name
 // that the volume asks for if that is free, and no place in the boot order. Errors: ErrInvalid.
-func VolumeFor(d *libvirtxml.Domain, host *Host, v *driver.Volume) (*libvirtxml.DomainDisk, error) {
+func VolumeFor(d *libvirtxml.Domain, host *Host, settings *Settings,
+	v *driver.Volume) (*libvirtxml.DomainDisk, error) {
 	family := familyOf(d.OS.Type.Machine)
-	options := volumeOptions{instanceID: d.UUID, family: family, cdBus: defaultCDBus[family],
+	options := volumeOptions{settings: settings, instanceID: d.UUID, family: family, cdBus: defaultCDBus[family],
 		ioThread: d.IOThreads > 0, iommu: d.LaunchSecurity != nil}
 	_, options.host = host.ForMachine(d.OS.Type.Machine)
 	names := targets{}
@@ -149,9 +151,10 @@ func ControllerFor(d *libvirtxml.Domain, disk *libvirtxml.DomainDisk) *libvirtxm
 	if disk.Target.Bus != "scsi" || slices.ContainsFunc(d.Devices.Controllers, isSCSI) {
 		return nil
 	}
-	controller := &libvirtxml.DomainController{Type: "scsi", Index: new(uint(0)), Model: "virtio-scsi"}
+	controller := scsiController("virtio-scsi", d.IOThreads > 0)
 	if d.LaunchSecurity != nil {
-		controller.Driver = &libvirtxml.DomainControllerDriver{IOMMU: "on"}
+		controller.Driver = cmp.Or(controller.Driver, &libvirtxml.DomainControllerDriver{})
+		controller.Driver.IOMMU = "on"
 	}
 	return controller
 }
@@ -171,6 +174,9 @@ func (o volumeOptions) disk(v *driver.Volume) (*libvirtxml.DomainDisk, error) {
 	}
 	if v.CDROM {
 		disk.Device, disk.Target.Bus = "cdrom", cmp.Or(v.Bus, o.cdBus)
+	}
+	if disk.Source.Network == nil {
+		disk.Driver.IO = o.settings.diskIO(o.host, disk.Driver.Cache)
 	}
 	if v.NBD != nil && o.host.Libvirt >= reconnectSince {
 		delay := strconv.Itoa(ReconnectDelay)

@@ -16,10 +16,11 @@ func TestVolumeFor(t *testing.T) {
 	for _, c := range [][2]string{
 		{"", disk}, {"", cd}, {"image hw_machine_type=q35", cd}, {"image hw_disk_bus=scsi", disk},
 		{`settings {"disk_io_thread": false}`, disk}, {"disks\n" + `volume {"BootIndex": 0, "Bus": "sata"}`, disk},
+		{`settings {"disk_io": "auto"}`, `volume {"Device": "vdc", "Block": {"Path": "/dev/x"}}`},
 	} {
 		p := plan(t, c[0]+"\n"+c[1])
 		want := build(t, c[0]+"\n"+c[1]).Devices.Disks
-		got, err := domain.VolumeFor(build(t, c[0]), p.Host, &p.Spec.Volumes[len(p.Spec.Volumes)-1])
+		got, err := domain.VolumeFor(build(t, c[0]), p.Host, p.Settings, &p.Spec.Volumes[len(p.Spec.Volumes)-1])
 		require.NoError(t, err)
 		require.Equal(t, want[len(want)-1], *got, c)
 	}

@@ -1,5 +1,5 @@
 // Package nbd has what the libvirt driver needs for NBD disks beyond libvirt: it asks a server for an
-// export, and makes a running QEMU wait for a server that is away.
+// export, makes a running QEMU wait for a server that is away, and gives it the server's files.
 package nbd
 
 import (

@@ -37,6 +37,13 @@ func (m Monitor) Execute(command string, arguments Object, result any) error {
 	return nil
 }
 
+// Major returns the major version of the running QEMU, which may be older than the installed one.
+func (m Monitor) Major() (uint64, error) {
+	var version struct{ QEMU struct{ Major uint64 } }
+	err := m.Execute("query-version", Object{}, &version)
+	return version.QEMU.Major, err
+}
+
 // Node is a node of QEMU's block layer.
 type Node struct {
 	Name           string `json:"node-name"`

@@ -26,6 +26,8 @@ type Assignment struct {
 	FinishedJob uint64 `codec:"fj,omitempty"`
 	// Passphrase is sent to the hosts of guests, and to the engine's for a job that encrypts.
 	Passphrase []byte `codec:"pw,omitempty"`
+	// Borrower is the instance whose hypervisor may have the files of the volume.
+	Borrower structs.InstanceID `codec:"bo,omitempty"`
 	// Hold is a JobHeldSnapshot that another host executes, and for which this one must hold writes.
 	Hold *Job `codec:"hold,omitempty"`
 
@@ -80,7 +82,7 @@ func (v *Volume) assignment(r state.Reader, host structs.HostID) *Assignment {
 	if v.Doubt != nil {
 		return &Assignment{Layout: v.Layout, Verify: true, NoData: v.Doubt.Refuted}
 	}
-	a := &Assignment{Layout: v.Layout, NoData: v.NoData, FinishedJob: v.finishedJob(),
+	a := &Assignment{Layout: v.Layout, NoData: v.NoData, FinishedJob: v.finishedJob(), Borrower: v.borrower(r, host),
 		Writing: slices.ContainsFunc(v.Jobs, func(j Job) bool { return j.Writes() })}
 	if v.Engine != host && len(v.Jobs) > 0 && v.Jobs[0].holds() && slices.Contains(v.Jobs[0].Holders, host) {
 		a.Hold = &v.Jobs[0]
@@ -137,7 +139,8 @@ func Concerned(c state.Change) (id structs.VolumeID, hosts []structs.HostID) {
 // sameAssignments is true for the changes of an idle volume that hosts do not see, such as of its status.
 func sameAssignments(a, b *Volume) bool {
 	return len(a.Jobs)+len(b.Jobs) == 0 && a.Doubt == nil && b.Doubt == nil && a.NoData == b.NoData &&
-		a.LastJob == b.LastJob && a.Move == nil && b.Move == nil && reflect.DeepEqual(&a.Layout, &b.Layout)
+		a.LastJob == b.LastJob && a.Move == nil && b.Move == nil && a.TypeID == b.TypeID &&
+		a.GroupID == b.GroupID && reflect.DeepEqual(&a.Layout, &b.Layout)
 }
 
 // HasJob reports whether a host executes a job that match accepts.

@@ -273,6 +273,12 @@ func removeBackup(tx *state.Txn, b *Backup) {
 	addUsage(tx, b.ProjectID, b.charge(), -1)
 	images.DropImage(tx, b.ImageID())
 	images.DropImage(tx, indexID(b.ID))
+	v := GetVolume(tx, b.VolumeID)
+	if v != nil && v.IsDirect(tx) && !v.hasBackups(tx) && settings.Reached(tx, fsm.FormatLocality) {
+		v = v.Copy()
+		v.LastJob++ // so that its host gets a new assignment, which has a borrower
+		putVolume(tx, v, v.UpdatedAt)
+	}
 }
 
 // BackupUpdateRequest changes the record of a backup. The status available is KindInvalid for a

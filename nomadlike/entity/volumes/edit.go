@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -32,6 +33,12 @@ func (e MapEdit) IsZero() bool { return !e.Replace && len(e.Set) == 0 && len(e.D
 
 // maxMapBytes limits the keys and values of one map, because every server keeps them in memory.
 const maxMapBytes = 128 << 10
+
+// only reports whether the edit sets or deletes one key, and does nothing else.
+func (e MapEdit) only(key string) bool {
+	_, sets := e.Set[key]
+	return !e.Replace && len(e.Set)+len(e.Delete) == 1 && (sets || slices.Contains(e.Delete, key))
+}
 
 // apply replaces a map by an edited copy. Deleting a missing key is KindNotFound, and growing
 // beyond maxMapBytes KindTooLarge. noun names a key in errors.

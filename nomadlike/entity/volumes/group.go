@@ -187,6 +187,9 @@ func addMembers(tx *state.Txn, r *GroupUpdateRequest) error {
 		if err := cmp.Or(v.join(tx, r.ID), v.Require("add it to a group", Available, InUse)); err != nil {
 			return err
 		}
+		if v.engineMayMove(tx) {
+			route(tx, v, r.Now)
+		}
 		putVolume(tx, v, r.Now)
 	}
 	return nil

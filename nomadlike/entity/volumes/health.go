@@ -30,7 +30,9 @@ func (v *Volume) Health(r state.Reader) Health {
 		return Empty
 	case v.NoData, v.Engine != "" && !v.Reachable(r):
 		return Lost
-	case slices.ContainsFunc(v.Copies, func(c Copy) bool { return c.Stale || !reachable(r, c.HostID, v.Store) }):
+	case slices.ContainsFunc(v.Copies, func(c Copy) bool {
+		return v.NeedsRebuild(c) || !reachable(r, c.HostID, v.Store)
+	}):
 		return Degraded
 	}
 	return Healthy

@@ -147,12 +147,12 @@ func (v *Volume) enqueue(j Job) {
 
 // dispatch writes a copy of a volume, and ends the jobs that no host can execute.
 func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
-	if len(v.Jobs) > 0 || v.Unmeasured {
+	if len(v.Jobs) > 0 || v.Unmeasured || v.engineMayMove(tx) {
 		route(tx, v, now)
 	}
 	checkMoveHosts(tx, v, now)
 	v.measureIfNeeded(tx)
-	for len(v.Jobs) > 0 && !v.awaitsInstance() && (v.Doubt != nil || !reachable(tx, v.Engine, v.Store)) {
+	for len(v.Jobs) > 0 && !v.awaitsInstance() && (v.Doubt != nil || !v.canWork(tx)) {
 		if v.Jobs[0].Kind == JobDelete {
 			removeVolume(tx, v.ID)
 			return
@@ -161,6 +161,15 @@ func dispatch(tx *state.Txn, v *Volume, now structs.Time) {
 	}
 	putVolume(tx, v, now)
 	settleGroup(tx, v.GroupID, now)
+}
+
+// canWork reports whether the host of the volume's engine is up, and with a single copy also the host of that.
+func (v *Volume) canWork(r state.Reader) bool {
+	if len(v.Copies) == 1 && v.Engine != v.Copies[0].HostID && settings.Reached(r, fsm.FormatLocality) &&
+		!v.Reachable(r) {
+		return false
+	}
+	return reachable(r, v.Engine, v.Store)
 }
 
 // outage says why the data of a volume cannot be reached.

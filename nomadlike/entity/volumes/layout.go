@@ -15,7 +15,7 @@ type Layout struct {
 	// that are in sync. Stores refuse lower generations for ever.
 	Generation uint64 `codec:"g"`
 	// Engine is the host through which all reads and writes go, and that executes the volume's
-	// jobs. With one copy it is the host of that copy. It is "" until the volume is placed.
+	// jobs. It is the host of a guest or of a copy; see route. It is "" until the volume is placed.
 	Engine structs.HostID `codec:"e"`
 	Copies []Copy         `codec:"c"`
 	// Hosts have a guest with the volume, or are about to get one. They are sorted.

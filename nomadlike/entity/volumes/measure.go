@@ -15,7 +15,7 @@ func (v *Volume) doubtSize(r state.Reader) { v.Unmeasured = settings.Reached(r, 
 
 // measureIfNeeded adds the job that doubtSize has asked for, if it can run now.
 func (v *Volume) measureIfNeeded(r state.Reader) {
-	if v.Unmeasured && v.Doubt == nil && !v.NoData && v.Status != Deleting && reachable(r, v.Engine, v.Store) {
+	if v.Unmeasured && v.Doubt == nil && !v.NoData && v.Status != Deleting && v.canWork(r) {
 		v.Unmeasured = false
 		v.enqueue(Job{Kind: JobMeasure})
 	}
@@ -27,7 +27,7 @@ func measured(tx *state.Txn, v *Volume, _ *Job, err *structs.Error, _ structs.Ti
 	switch {
 	case err == nil:
 	case err.Kind != structs.KindNotFound:
-		v.Unmeasured = !reachable(tx, v.Engine, v.Store)
+		v.Unmeasured = !v.canWork(tx)
 	case v.Shared != "":
 		v.Status, v.NoData = Error, true
 	default: // an operator may know of a copy on another host

@@ -171,9 +171,8 @@ func routeSource(tx *state.Txn, j *Job, now structs.Time) {
 	}
 }
 
-// schedule chooses the stores of a volume whose first job creates it. It prefers the hosts of the
-// volume's source, which copy fastest, and then the host near, which may be "". After an error the
-// volume is unchanged.
+// schedule chooses the stores of a volume whose first job creates it. It prefers the host near, which may
+// be "", and then the hosts of the volume's source, which copy fastest. After an error the volume is unchanged.
 func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
 	j := &v.Jobs[0]
 	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: j.Zone}
@@ -190,7 +189,11 @@ func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
 	} else {
 		w.stores = usableStores(r, near)
 	}
-	preferred = append(preferred, near)
+	if v.Placement == "" {
+		preferred = append(preferred, near)
+	} else {
+		preferred = slices.Insert(preferred, 0, near)
+	}
 	var copies []Copy
 	for len(copies) == 0 || len(copies) < w.t.copies(w.beside[0]) {
 		s, err := w.choose(r, preferred...)
@@ -224,6 +227,11 @@ func route(r state.Reader, v *Volume, now structs.Time) {
 	}
 	if v.Shared != "" {
 		v.assign(v.sharedEngine(r, current), all)
+		return
+	}
+	v.guestsChange(r, slices.Compact(slices.Sorted(slices.Values(all))), now)
+	if len(v.Copies) == 1 && settings.Reached(r, fsm.FormatLocality) {
+		v.assign(v.soleEngine(r, current), all)
 		return
 	}
 	up := func(h structs.HostID) bool { return reachable(r, h, v.Store) }

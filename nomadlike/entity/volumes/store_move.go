@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -77,6 +79,7 @@ func BeginMove(tx *state.Txn, r *MoveRequest, upgraded func(structs.HostID) bool
 	if err != nil {
 		return err
 	}
+	v.stopFollowing(r.Now)
 	t := GetType(tx, cmp.Or(r.TypeID, v.TypeID))
 	if r.TypeID != "" {
 		err = v.checkNewType(tx, t, r.TypeID)
@@ -100,6 +103,9 @@ func BeginMove(tx *state.Txn, r *MoveRequest, upgraded func(structs.HostID) bool
 		m.Status = Retyping
 	case r.Lock && v.Status == Available:
 		m.Status = Maintenance
+	}
+	if r.TypeID == "" && settings.Reached(tx, fsm.FormatLocality) {
+		v.Placement = PlacedByChoice
 	}
 	v.LastJob++
 	m.Job = Job{Number: v.LastJob, Kind: JobCreate, RequestID: r.RequestID}

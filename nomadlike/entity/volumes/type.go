@@ -21,8 +21,14 @@ const (
 	SpecCopies = "kilonova:copies"
 	// SpecDistinctZones puts each copy into another availability zone.
 	SpecDistinctZones = "kilonova:distinct_zones"
+	// SpecFollowGuest keeps the copies of volumes where they are, or lets also those follow their guests that are older
+	// than fsm.FormatLocality. It may change while the type is in use.
+	SpecFollowGuest = "kilonova:follow_guest"
+	// SpecDirect lets a store lend the files of a volume to the hypervisor of its guest.
+	SpecDirect = "kilonova:direct"
 
-	specTrue = "<is> True"
+	specTrue  = "<is> True"
+	specFalse = "<is> False"
 )
 
 // MaxCopies is the largest number of copies that a volume can be given.
@@ -33,6 +39,13 @@ const MaxCopies = 3
 const DefaultTypeID structs.VolumeTypeID = "00000000-0000-4000-8000-000000000001"
 
 var defaultType = &Type{ID: DefaultTypeID, Name: "__DEFAULT__", Description: new("Default Volume Type"), Public: true}
+
+// DirectType returns the type with SpecDirect that a new cloud has.
+func DirectType() TypeChanges {
+	specs := map[string]string{SpecDirect: specTrue, SpecCopies: "1", "storage_protocol": "nbd"}
+	return TypeChanges{Name: "direct", ExtraSpecs: MapEdit{Set: specs},
+		Description: Text{Set: true, Value: new("One copy, at the speed of the disk of its instance's host")}}
+}
 
 // Type is a class of volumes.
 type Type struct {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -19,7 +20,7 @@ type TypeChanges struct {
 }
 
 // TypeRequest creates or changes a type. A name that is taken is KindConflict. Invalid extra specs
-// are KindInvalid, and so is every change of them while a volume has the type.
+// are KindInvalid, and so is every change of them but of SpecFollowGuest while a volume has the type.
 type TypeRequest struct {
 	ID      structs.VolumeTypeID `codec:"id"`
 	Changes TypeChanges          `codec:"c"`
@@ -65,7 +66,8 @@ func (c *TypeChanges) apply(r state.Reader, t *Type) error {
 	if other := FindType(r, c.Name); other != nil && other.ID != t.ID {
 		return structs.Errorf(structs.KindConflict, "Volume Type %s already exists.", c.Name)
 	}
-	if !c.ExtraSpecs.IsZero() && typeUsed(r, t.ID, QuotaVolumes) {
+	current := settings.Reached(r, fsm.FormatLocality)
+	if !c.ExtraSpecs.IsZero() && typeUsed(r, t.ID, QuotaVolumes) && !(current && c.ExtraSpecs.only(SpecFollowGuest)) {
 		return errTypeInUse
 	}
 	t.Name, t.Public = cmp.Or(c.Name, t.Name), *cmp.Or(c.Public, &t.Public)
@@ -73,7 +75,10 @@ func (c *TypeChanges) apply(r state.Reader, t *Type) error {
 	if err := c.ExtraSpecs.apply(&t.ExtraSpecs, "Extra spec"); err != nil {
 		return err
 	}
-	return t.checkSpecs()
+	if !current {
+		return t.checkSpecs()
+	}
+	return cmp.Or(t.checkSpecs(), t.CheckSpeedSpecs())
 }
 
 // checkSpecs refuses values of Kilonova's extra specs that would be ignored.
@@ -83,9 +88,20 @@ func (t *Type) checkSpecs() error {
 			return Invalid("input received", "Invalid extra spec %s=%s (want 1 to %d).", SpecCopies, text, MaxCopies)
 		}
 	}
-	if text, set := t.ExtraSpecs[SpecDistinctZones]; set && text != specTrue && text != "<is> False" {
-		return Invalid("input received", `Invalid extra spec %s=%s (want "<is> True" or "<is> False").`,
-			SpecDistinctZones, text)
+	return t.checkBoolean(SpecDistinctZones)
+}
+
+// CheckSpeedSpecs refuses values of SpecDirect and SpecFollowGuest that would be ignored.
+func (t *Type) CheckSpeedSpecs() error {
+	if t.direct() && (t.Multiattach() || t.copies(&Store{}) > 1) {
+		return Invalid("input received", "The extra spec %s needs one copy, and no multiattach.", SpecDirect)
+	}
+	return cmp.Or(t.checkBoolean(SpecDirect), t.checkBoolean(SpecFollowGuest))
+}
+
+func (t *Type) checkBoolean(key string) error {
+	if text, set := t.ExtraSpecs[key]; set && text != specTrue && text != specFalse {
+		return Invalid("input received", "Invalid extra spec %s=%s (want %q or %q).", key, text, specTrue, specFalse)
 	}
 	return nil
 }

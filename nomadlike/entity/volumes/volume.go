@@ -58,10 +58,15 @@ type Volume struct {
 	// KeyID names the key of an encrypted volume in the API.
 	KeyID string `codec:"key,omitempty"`
 	// Migration is the status of the latest move to another host or store: migrating, success, error or "".
-	Migration string `codec:"mig,omitempty"`
-	Move      *Move  `codec:"mv,omitempty" since:"11"`
-	Origin    Origin `codec:"o"`
-	GroupID   string `codec:"grp,omitempty"`
+	Migration string    `codec:"mig,omitempty"`
+	Move      *Move     `codec:"mv,omitempty" since:"11"`
+	Placement Placement `codec:"pl,omitempty" since:"17"`
+	// FollowAt is when a copy may follow the guest; 0 until the volume has had one. Following is the host to which a
+	// copy is on its way for that reason.
+	FollowAt  structs.Time   `codec:"fa,omitempty" since:"17"`
+	Following structs.HostID `codec:"fo,omitempty" since:"17"`
+	Origin    Origin         `codec:"o"`
+	GroupID   string         `codec:"grp,omitempty"`
 	// NoData says that the creation has failed, or that the only copy was lost with its host.
 	NoData bool   `codec:"nd,omitempty"`
 	Doubt  *Doubt `codec:"doubt,omitempty"` // constant
@@ -147,6 +152,8 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 	}),
 	state.NewIndex("created", func(v *Volume, keys *state.Keys) { keys.Add(state.NewestFirst(v.CreatedAt)) }),
 	state.NewIndex("impaired", addImpairedKey),
+	state.NewIndex("apart", addApartKey),
+	state.NewIndex("following", addFollowingKey),
 	state.NewIndex("host", func(v *Volume, keys *state.Keys) {
 		for _, h := range v.allHosts() {
 			keys.Add(string(h))
@@ -205,6 +212,7 @@ func edit(r state.Reader, id structs.VolumeID) (*Volume, error) {
 // putVolume writes a volume, and keeps the usage of quotas and stores and the remnants in step.
 func putVolume(tx *state.Txn, v *Volume, now structs.Time) {
 	v.yieldSave(tx, now)
+	v.noteFollowed()
 	v.UpdatedAt, v.Retired = now, v.Retired && v.unused()
 	account(tx, GetVolume(tx, v.ID), v)
 	volumeTable.Put(tx, v)

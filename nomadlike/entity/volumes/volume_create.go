@@ -40,6 +40,8 @@ type CreateRequest struct {
 	Spec      Spec         `codec:"s"`
 	RequestID string       `codec:"r"`
 	Now       structs.Time `codec:"now"`
+	// Hinted are the volumes from which the spec's Hints were made. They stay where they are, so that those stay true.
+	Hinted []structs.VolumeID `codec:"hv,omitempty" since:"17,drop"`
 }
 
 // VolumeCreate creates a volume and returns it.
@@ -50,6 +52,7 @@ var VolumeCreate = fsm.RegisterOnce(300, "volume-create", func(tx *state.Txn, r 
 	}
 	place(tx, v, "", r.Now)
 	putVolume(tx, v, r.Now)
+	keepInPlace(tx, r.Hinted, r.Now)
 	return v, nil
 }).Since(fsm.FormatVolumes)
 
@@ -64,7 +67,8 @@ func newVolume(tx *state.Txn, s *Spec, requestID string, now structs.Time) (*Vol
 	}
 	v := &Volume{Layout: Layout{ID: s.ID, SizeGiB: s.SizeGiB, Encrypted: t.Encryption != nil},
 		Attributes: s.Attributes, ProjectID: s.ProjectID, UserID: s.UserID, TypeID: t.ID, Status: Creating,
-		Zone: s.Zone, Multiattach: t.Multiattach(), Origin: s.Origin, CreatedAt: now}
+		Zone: s.Zone, Multiattach: t.Multiattach(), Origin: s.Origin, CreatedAt: now,
+		Placement: placementFor(tx, s.Hints)}
 	job := Job{Kind: JobCreate, RequestID: requestID, Hints: &s.Hints, Zone: s.Zone, Saved: s.Saved}
 	from, err := originOf(tx, s.Origin, &job)
 	if err != nil {

@@ -41,7 +41,7 @@ func ChangedVolumes(r state.Reader, f *state.Follower[Volume]) iter.Seq2[*Volume
 // stores are up.
 func addImpairedKey(v *Volume, keys *state.Keys) {
 	if v.Doubt != nil || v.NoData || v.Engine != "" && v.Shared == "" && len(v.Copies) == 0 ||
-		slices.ContainsFunc(v.Copies, func(c Copy) bool { return c.Stale }) {
+		slices.ContainsFunc(v.Copies, v.NeedsRebuild) {
 		keys.Add()
 	}
 }

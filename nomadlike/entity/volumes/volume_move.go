@@ -28,6 +28,8 @@ const RepairAfter = 10 * time.Minute
 type MigrateRequest struct {
 	Action
 	HostID structs.HostID `codec:"h"`
+	// Chosen says that an administrator wants the volume there, so that it does not follow its guests.
+	Chosen bool `codec:"c,omitempty" since:"17,drop"`
 }
 
 // VolumeMigrate moves a volume.
@@ -35,8 +37,12 @@ var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v 
 	if v.Shared != "" {
 		return Invalid("volume", "Volume %s is in a shared store, which all its hosts reach.", v.ID)
 	}
+	v.stopFollowing(r.Now)
 	if err := v.checkMovable(tx, "migrate it", Available, InUse); err != nil {
 		return err
+	}
+	if r.Chosen {
+		v.Placement = PlacedByChoice
 	}
 	if v.CopyOn(r.HostID) != nil {
 		return Invalid("host", "Destination host must be different than the current host.")
@@ -58,6 +64,8 @@ var VolumeMigrate = registerAction(312, "volume-migrate", func(tx *state.Txn, v 
 // Destination chooses a host for VolumeMigrate that is not in avoid. It prefers the hosts of the volume's
 // guests. The volume must have a copy.
 func (v *Volume) Destination(r state.Reader, avoid []structs.HostID) (structs.HostID, error) {
+	v = v.Copy()
+	v.stopFollowing(0)
 	w := wishBeside(r, v, v.Copies[1:])
 	w.hints.Avoid = append(w.hints.Avoid, avoid...)
 	s, err := w.another(r, v.Hosts)
@@ -122,6 +130,7 @@ type RetypeRequest struct {
 // VolumeRetype changes the type of a volume at once. New copies are built afterwards.
 var VolumeRetype = registerAction(313, "volume-retype", func(tx *state.Txn, v *Volume, r *RetypeRequest) error {
 	t := GetType(tx, r.TypeID)
+	v.stopFollowing(r.Now)
 	if err := cmp.Or(v.checkNewType(tx, t, r.TypeID), v.checkMovable(tx, "retype it", Available, InUse)); err != nil {
 		return err
 	}
@@ -177,11 +186,24 @@ func errMustMove(v *Volume, t *Type) error {
 		"policy on-demand to move the volume.", v.ID, t.Name)
 }
 
+// copiesByWorth returns the copies of a volume, those on the hosts of its guests first.
+func (v *Volume) copiesByWorth(r state.Reader) []Copy {
+	var near, far []Copy
+	for _, c := range v.Copies {
+		if slices.Contains(v.Hosts, c.HostID) && settings.Reached(r, fsm.FormatLocality) {
+			near = append(near, c)
+		} else {
+			far = append(far, c)
+		}
+	}
+	return append(near, far...)
+}
+
 // fitCopies adds and removes copies, so that a volume has those that its new type wants.
 func fitCopies(tx *state.Txn, v *Volume, t *Type, r *RetypeRequest) error {
 	var kept []Copy
 	want := 1
-	for i, c := range v.Copies {
+	for _, c := range v.copiesByWorth(tx) {
 		s := GetStore(tx, c.HostID, v.Store)
 		want = t.copies(s)
 		zones := t.Zones()
@@ -194,7 +216,9 @@ func fitCopies(tx *state.Txn, v *Volume, t *Type, r *RetypeRequest) error {
 		if !fits && !r.Migrate {
 			return errMustMove(v, t)
 		}
-		if v.Copies[i].Leaving = !fits || len(kept) == want; !v.Copies[i].Leaving {
+		leaving := !fits || len(kept) == want
+		v.CopyOn(c.HostID).Leaving = leaving
+		if !leaving {
 			kept = append(kept, c)
 		}
 	}
@@ -238,6 +262,7 @@ var CopiesChange = fsm.RegisterOnce(314, "volume-copies-change",
 		if err := v.Change(r.HostID, &r.Change, r.Now); err != nil {
 			return nil, err
 		}
+		v.noteFollowed()
 		if v.copiesHaveMoved() {
 			v.Migration, v.Zone = MigrationSuccess, GetStore(tx, v.Copies[0].HostID, v.Store).Zone
 		}
@@ -305,6 +330,9 @@ func repair(r state.Reader, v *Volume, now structs.Time) bool {
 	}
 	host := v.Copies[lost].HostID
 	route(r, v, now)
+	if v.CopyOn(host) == nil { // it was following its guest
+		return true
+	}
 	return reachable(r, v.Engine, v.Store) && v.Reachable(r) && replaceCopy(r, v, host, now)
 }
 

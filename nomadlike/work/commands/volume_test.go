@@ -29,10 +29,14 @@ type storageWorld struct {
 }
 
 func newStorageWorld(t require.TestingT, hosts, copies int) *storageWorld {
-	w := &storageWorld{world: newWorld(t, hosts), layouts: map[structs.VolumeID]volumes.Layout{}}
+	return withStores(newWorld(t, hosts), copies)
+}
+
+func withStores(base *world, copies int) *storageWorld {
+	w := &storageWorld{world: base, layouts: map[structs.VolumeID]volumes.Layout{}}
 	w.stores = volumestest.Hosts{Proposer: w, State: w.state, Copies: copies}
 	for _, id := range slices.Sorted(maps.Keys(w.hosts)) {
-		require.NoError(t, w.stores.AddStore(id))
+		require.NoError(w.t, w.stores.AddStore(id))
 	}
 	return w
 }
@@ -139,7 +143,7 @@ func (w *storageWorld) checkVolumes() {
 // checkLayout checks that no host has lost a right without a new generation.
 func (w *storageWorld) checkLayout(l *volumes.Layout) {
 	require.Equal(w.t, l.Shared == "", len(l.InSync()) > 0)
-	require.True(w.t, len(l.Copies) != 1 || l.Engine == l.Copies[0].HostID)
+	require.True(w.t, len(l.Copies) != 1 || l.Engine == l.Copies[0].HostID || slices.Contains(l.Hosts, l.Engine))
 	if old, known := w.layouts[l.ID]; known && old.Generation >= l.Generation {
 		require.Equal(w.t, []any{old.Generation, old.Engine, old.InSync()}, []any{l.Generation, l.Engine, l.InSync()})
 		require.Subset(w.t, l.Hosts, old.Hosts)
@@ -195,8 +199,9 @@ func TestVolumesAreNeverLeftInTransition(t *testing.T) {
 					require.NoError(t, w.stores.EndJob(v.ID, structs.Errorf(structs.KindNoCapacity, "injected")))
 				}
 			},
-			"down": func(*rapid.T) { w.down(host()) },
-			"up":   func(*rapid.T) { w.addHost(string(host()[len("id-"):])) },
+			"down":   func(*rapid.T) { w.down(host()) },
+			"up":     func(*rapid.T) { w.addHost(string(host()[len("id-"):])) },
+			"follow": func(*rapid.T) { w.follow() },
 			"repair": func(*rapid.T) {
 				w.now = w.now.Add(volumes.RepairAfter)
 				commit(w.world, volumes.VolumeRepair, &volumes.RepairRequest{Now: w.now,

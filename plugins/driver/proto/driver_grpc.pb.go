@@ -170,6 +170,7 @@ const (
 	Driver_MountShare_FullMethodName              = "/kilonova.driver.v1.Driver/MountShare"
 	Driver_UnmountShare_FullMethodName            = "/kilonova.driver.v1.Driver/UnmountShare"
 	Driver_OpenDisks_FullMethodName               = "/kilonova.driver.v1.Driver/OpenDisks"
+	Driver_SetVolumePath_FullMethodName           = "/kilonova.driver.v1.Driver/SetVolumePath"
 	Driver_AttachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/AttachInterface"
 	Driver_DetachInterface_FullMethodName         = "/kilonova.driver.v1.Driver/DetachInterface"
 	Driver_UpdateInterface_FullMethodName         = "/kilonova.driver.v1.Driver/UpdateInterface"
@@ -240,6 +241,7 @@ type DriverClient interface {
 	MountShare(ctx context.Context, in *ShareRequest, opts ...grpc.CallOption) (*Empty, error)
 	UnmountShare(ctx context.Context, in *ShareRequest, opts ...grpc.CallOption) (*Empty, error)
 	OpenDisks(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[OpenDisksStep, OpenedDisks], error)
+	SetVolumePath(ctx context.Context, in *VolumePathRequest, opts ...grpc.CallOption) (*Empty, error)
 	AttachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*AttachedDevice, error)
 	DetachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
 	UpdateInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -675,6 +677,16 @@ func (c *driverClient) OpenDisks(ctx context.Context, opts ...grpc.CallOption) (
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Driver_OpenDisksClient = grpc.BidiStreamingClient[OpenDisksStep, OpenedDisks]
 
+func (c *driverClient) SetVolumePath(ctx context.Context, in *VolumePathRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_SetVolumePath_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverClient) AttachInterface(ctx context.Context, in *InterfaceRequest, opts ...grpc.CallOption) (*AttachedDevice, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AttachedDevice)
@@ -968,6 +980,7 @@ type DriverServer interface {
 	MountShare(context.Context, *ShareRequest) (*Empty, error)
 	UnmountShare(context.Context, *ShareRequest) (*Empty, error)
 	OpenDisks(grpc.BidiStreamingServer[OpenDisksStep, OpenedDisks]) error
+	SetVolumePath(context.Context, *VolumePathRequest) (*Empty, error)
 	AttachInterface(context.Context, *InterfaceRequest) (*AttachedDevice, error)
 	DetachInterface(context.Context, *InterfaceRequest) (*Empty, error)
 	UpdateInterface(context.Context, *InterfaceRequest) (*Empty, error)
@@ -1115,6 +1128,9 @@ func (UnimplementedDriverServer) UnmountShare(context.Context, *ShareRequest) (*
 }
 func (UnimplementedDriverServer) OpenDisks(grpc.BidiStreamingServer[OpenDisksStep, OpenedDisks]) error {
 	return status.Error(codes.Unimplemented, "method OpenDisks not implemented")
+}
+func (UnimplementedDriverServer) SetVolumePath(context.Context, *VolumePathRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetVolumePath not implemented")
 }
 func (UnimplementedDriverServer) AttachInterface(context.Context, *InterfaceRequest) (*AttachedDevice, error) {
 	return nil, status.Error(codes.Unimplemented, "method AttachInterface not implemented")
@@ -1868,6 +1884,24 @@ func _Driver_OpenDisks_Handler(srv interface{}, stream grpc.ServerStream) error 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Driver_OpenDisksServer = grpc.BidiStreamingServer[OpenDisksStep, OpenedDisks]
 
+func _Driver_SetVolumePath_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VolumePathRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).SetVolumePath(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_SetVolumePath_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).SetVolumePath(ctx, req.(*VolumePathRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Driver_AttachInterface_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(InterfaceRequest)
 	if err := dec(in); err != nil {
@@ -2439,6 +2473,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UnmountShare",
 			Handler:    _Driver_UnmountShare_Handler,
+		},
+		{
+			MethodName: "SetVolumePath",
+			Handler:    _Driver_SetVolumePath_Handler,
 		},
 		{
 			MethodName: "AttachInterface",

@@ -168,7 +168,7 @@ func replicationStatus(v *volumes.Volume) any {
 		if !c.Leaving {
 			staying++
 		}
-		if c.Stale {
+		if v.NeedsRebuild(c) {
 			status = "error"
 		}
 	}

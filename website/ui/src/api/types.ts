@@ -2046,6 +2046,19 @@ export interface Volume {
   layout?: VolumeLayout;
   /** newest first; not in lists */
   messages?: VolumeMessage[];
+  /** while it is attached; not in lists */
+  path?: VolumePath;
+}
+
+/** VolumePath is the way from a guest to the data of its volume. */
+export interface VolumePath {
+  /** Kind is direct if the hypervisor has the files, local or remote for NBD to a copy on the same or another host,
+   * shared for a store that all hosts reach, or unknown. */
+  kind: string;
+  /** why it is no faster one, or is changing */
+  reason: string;
+  /** for administrators */
+  detail?: string;
 }
 
 /** VolumeAttachment says that an instance has a volume. */
@@ -2081,6 +2094,8 @@ export interface VolumeCopy {
   stale_at: Time;
   /** it is removed when the others are in sync */
   leaving: boolean;
+  /** Following says that the copy is being made only to be near the guest. */
+  following?: boolean;
 }
 
 /** VolumeMessage says why work on a volume has failed. */

@@ -148,7 +148,6 @@ plugin "libvirt" {
   socket = %q
   instances_dir = %q
   virt_type = "qemu"
-  disk_io = "auto"
  }
 }
 `, state, providerNetwork, hostBridge, filepath.Join(state, "run"), join, virt.socket, virt.instances))

@@ -62,7 +62,7 @@ type JobGroup struct {
 	DNSName string `json:"dns_name,omitempty"`
 }
 
-// JobBalancer is a port at which a group is served.
+// JobBalancer is an address and port at which a load balancer serves the instances of a group.
 type JobBalancer struct {
 	Name            string `json:"name"`
 	Group           string `json:"group"`

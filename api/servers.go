@@ -163,7 +163,8 @@ func (t serversTransport) attempt(r *http.Request, to *url.URL, hurry bool) (_ *
 		})
 		defer timer.Stop()
 	}
-	// A transport asks for a second connection if the first was dead, also for a GET that it has written.
+	// net/http retries on a new connection if a reused one was dead, even after it has written a GET. So each
+	// attempt to connect resets connected.
 	trace := &httptrace.ClientTrace{GetConn: func(string) { connected.Store(false) },
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }, WroteHeaders: func() { wrote.Store(true) }}
 	out := r.Clone(httptrace.WithClientTrace(ctx, trace))

@@ -45,7 +45,7 @@ func (a *Authority) Derive(purpose string) (*Authority, error) {
 // End is the end of a connection that a certificate is for, as the last number of its extended key usage.
 type End int
 
-// The ends.
+// Values of End: the side of a TLS connection that accepts it, and the side that opens it.
 const (
 	Accepting  End = 1
 	Connecting End = 2

@@ -9,9 +9,9 @@ import (
 // VolumeBorrower is a Driver whose hypervisor can use the files behind an NBD volume while its guest runs. It names
 // SetVolumePath in Capabilities.Methods. The definition of the guest keeps the NBD volume, so each start uses that.
 //
-// The agent lends files with PathHeld, the end of its NBD server, and PathFiles. It takes them back with PathHeld, the
-// start of the server, and PathNBD. It does that before most other calls that need the volume, and whenever the
-// hypervisor has lost QEMU's lock on the top file.
+// To lend the files, the agent sets PathHeld, stops its NBD server, and sets PathFiles. To take them back, it sets
+// PathHeld, starts the server, and sets PathNBD. It takes them back before most other calls that need the volume, and
+// whenever the hypervisor has lost QEMU's lock on the top file.
 type VolumeBorrower interface {
 	// SetVolumePath reaches the path from any other, also from where a killed process has left it. No write is lost:
 	// if the files cannot be flushed, PathHeld fails and the guest goes on with them.

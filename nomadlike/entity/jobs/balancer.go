@@ -239,7 +239,8 @@ func balance(tx *state.Txn, s *Slot, g *Group) (admits []networks.Admission) {
 	return admits
 }
 
-// member returns the slot as a member behind a port of a balancer, without its id, or nil if it is none.
+// member returns the pool member by which a port of a balancer reaches the slot, or nil if that port does not serve
+// the slot. The member has no id yet.
 func (s *Slot) member(r state.Reader, g *Group, b *networks.Balancer, port int) *networks.PoolMember {
 	if g == nil || len(g.Networks) == 0 || len(s.Ports) == 0 || s.InstanceID == "" {
 		return nil

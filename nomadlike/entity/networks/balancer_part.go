@@ -49,7 +49,7 @@ type Listener struct {
 	Timeouts        Timeouts       `codec:"t"`
 }
 
-// Timeouts are those of a listener, in milliseconds. 0 is none.
+// Timeouts has the time limits of a listener, in milliseconds. 0 means no limit.
 type Timeouts struct {
 	ClientData    int `codec:"cd"`
 	MemberData    int `codec:"md"`

@@ -1027,7 +1027,7 @@ export interface JobGroup {
   dns_name?: string;
 }
 
-/** JobBalancer is a port at which a group is served. */
+/** JobBalancer is an address and port at which a load balancer serves the instances of a group. */
 export interface JobBalancer {
   name: string;
   group: string;

@@ -2,7 +2,21 @@
 import { computed, signal } from "@preact/signals";
 
 const root = "/ui";
-const url = signal(new URL(location.href));
+
+/** Other paths of pages, which bookmarks may have. */
+const aliases = { capacity: "hosts", "access/flavors": "flavors" };
+
+/** Returns the tab's address, after replacing an alias in it. */
+function address(): URL {
+  const here = new URL(location.href);
+  for (const [alias, name] of Object.entries(aliases)) {
+    here.pathname = here.pathname.replace(new RegExp(`^${root}/${alias}(?=/|$)`), `${root}/${name}`);
+  }
+  if (here.href !== location.href) history.replaceState(null, "", here);
+  return here;
+}
+
+const url = signal(address());
 
 function decode(part: string): string {
   try {
@@ -19,7 +33,7 @@ export const href = (...parts: string[]) => `${root}/${parts.map(encodeURICompon
 
 export function go(to: string, replace = false) {
   history[replace ? "replaceState" : "pushState"](null, "", to);
-  url.value = new URL(location.href);
+  url.value = address();
 }
 
 export const parameter = (name: string) => url.value.searchParams.get(name) ?? "";
@@ -32,7 +46,7 @@ export function setParameter(name: string, value: string) {
 }
 
 addEventListener("popstate", () => {
-  url.value = new URL(location.href);
+  url.value = address();
 });
 
 addEventListener("click", (event) => {

@@ -1,5 +1,5 @@
 import { answer, audit, expect, press, test } from "./fixtures";
-import { copied, region, tab } from "./steps";
+import { copied, region, tab, visit } from "./steps";
 
 test("an administrator sets up a project, in which a new user then works", async ({ page, open, cloud, browser }) => {
   const dialog = page.getByRole("dialog");
@@ -9,7 +9,7 @@ test("an administrator sets up a project, in which a new user then works", async
   await expect(page.getByRole("row", { name: /^auditor/ })).toBeVisible();
   await audit(page, "roles");
 
-  await tab(page, "Flavors");
+  await visit(page, "Flavors");
   await press(page, "Create flavor");
   await page.getByLabel("Name").fill("shop.small");
   await page.getByLabel("Extra specs").fill("fast");
@@ -22,7 +22,7 @@ test("an administrator sets up a project, in which a new user then works", async
   await expect(page.getByRole("row", { name: /shop.small 2 1 GiB 10 GiB all projects team=a=b/ })).toBeVisible();
   await audit(page, "flavors");
 
-  await tab(page, "Projects");
+  await visit(page, "Access");
   await press(page, "Create project");
   await answer(page, "Create", { Name: "shop", Description: "The web shop" });
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("shop");
@@ -87,7 +87,7 @@ test("an administrator sets up a project, in which a new user then works", async
     Roles: "auditor",
     Flavors: "shop.small",
   })) {
-    await tab(page, view);
+    await (view === "Flavors" ? visit : tab)(page, view);
     await press(page, `Delete ${name}`);
     await answer(page, "Delete");
     await expect(page.getByRole("row", { name })).toHaveCount(0);

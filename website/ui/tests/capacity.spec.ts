@@ -10,20 +10,20 @@ test("four clicks empty a host, and show first where each instance would go", as
   await cloud.sh("admin", "kilonova instance run -image kilonova-guest -count 9 -flavor m1.medium web");
   await open("admin");
   const clicks = await countClicks(page);
-  await page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name: "Capacity" }).click();
+  await page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name: "Hosts" }).click();
   await page.getByRole("option", { name: /^host-1 up/ }).click();
   await expect(region(page, "host-1")).toContainText("no nested KVM");
   await audit(page, "capacity");
-  await press(page, "Empty…");
+  await press(page, "Drain…");
   const dialog = page.getByRole("dialog");
-  await expect(dialog.getByRole("status")).toContainText("3 of 3 can move.");
+  await expect(dialog.getByRole("status")).toContainText("3 of 3 can migrate.");
   await expect(dialog.getByRole("row", { name: /web-\d host-[23] live/ })).toHaveCount(3);
   await audit(page, "capacity-plan");
   expect(await cloud.sh("admin", "kilonova host status -t '{{.disabled}} {{.instances}}' host-1")).toBe("false 3");
-  await answer(page, "Empty");
-  await expect(region(page, "Emptying").getByRole("row", { name: /moving/ })).not.toHaveCount(0);
-  await expect(region(page, "Last emptying").getByRole("status")).toHaveText(/ complete/);
-  await expect(region(page, "Last emptying")).toContainText("3 of 3");
+  await answer(page, "Drain");
+  await expect(region(page, "Drain").getByRole("row", { name: /moving/ })).not.toHaveCount(0);
+  await expect(region(page, "Last drain").getByRole("status")).toHaveText(/ complete/);
+  await expect(region(page, "Last drain")).toContainText("3 of 3");
   await expect(region(page, "Instances on host-1")).toContainText("It has no instances.");
   expect(await clicks()).toBe(4);
   await audit(page, "capacity-emptied");
@@ -31,12 +31,12 @@ test("four clicks empty a host, and show first where each instance would go", as
 
   await page.getByRole("option", { name: /^host-1 up/ }).click();
   await page.keyboard.press("ArrowRight");
-  await press(region(page, "host-2"), "Empty…");
+  await press(region(page, "host-2"), "Drain…");
   await cloud.sh("admin", (await copied(page, "kilonova")).replace("drain", "drain -detach -parallel 1"));
   await press(dialog, "Cancel");
-  await press(region(page, "Emptying"), "Cancel…");
-  await answer(page, "Stop");
-  await expect(region(page, "Last emptying").getByRole("status")).toContainText("cancelled");
+  await press(region(page, "Drain"), "Cancel…");
+  await answer(page, "Cancel the drain");
+  await expect(region(page, "Last drain").getByRole("status")).toContainText("cancelled");
 
   await page.goto(`${cloud.url}/ui/capacity?view=table`);
   await expect(page.getByRole("row", { name: /host-2 nova disabled/ })).toBeVisible();
@@ -117,7 +117,7 @@ test("the cluster's page has servers, duties, members and stores", async ({ page
   await open("admin", "cluster");
   await expect(page.getByRole("row", { name: /^host ok leader/ })).toBeVisible();
   await expect(page.getByRole("button", { name: "Transfer leadership…" })).toBeDisabled();
-  await expect(region(page, "Duties of the leader")).toContainText("recovery running");
+  await expect(region(page, "Duties of the leader")).toContainText("No duty is failing.");
   await expect(page.getByRole("row", { name: /^host alive server\+client/ })).toBeVisible();
   await expect(page.getByRole("row", { name: /^host-\d fake up/ })).toHaveCount(3);
   await expect(region(page, "Certificates")).toContainText(/without TLS|this server/);

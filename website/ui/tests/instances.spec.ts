@@ -62,7 +62,7 @@ test("Ctrl K finds by name, id, address and host", async ({ page, open, cloud })
     await page.goBack();
   }
   await find("host-2");
-  await expect(page).toHaveURL(/capacity\/./);
+  await expect(page).toHaveURL(/hosts\/./);
   await page.keyboard.press("Control+k");
   await page.keyboard.type("web");
   await expect(page.getByRole("dialog").getByRole("option")).toHaveCount(8);
@@ -114,7 +114,7 @@ test("an instance's page resizes, attaches and shows the steps", async ({ page, 
   await press(page, "More");
   await press(page, "Resize…");
   await answer(page, "Resize");
-  await press(page, "Confirm the move");
+  await press(page, "Confirm the resize");
   await expect(state).toContainText("active on host-");
   await expect(page.getByRole("region", { name: "Details" })).toContainText("m1.small");
   await audit(page, "instance");

@@ -100,8 +100,8 @@ test("a user builds a reachable instance from nothing, and removes it all", asyn
   await audit(page, "floating-empty");
   await press(page, "Allocate a floating IP");
   await answer(page, "Allocate");
-  await press(page, "Lead to an instance");
-  await answer(page, "Lead");
+  await press(page, "Attach to an instance");
+  await answer(page, "Attach");
   await expect(row(page, /172\.24\.4\.\d+ .*shop-1 10\.1\.0\./)).toBeVisible();
   await audit(page, "floating");
   await tab(page, "Routers");

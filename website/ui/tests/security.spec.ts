@@ -34,7 +34,9 @@ test("a login by form and by link, and its end", async ({ page, context, cloud }
     await context.clearCookies();
     await page.goto("about:blank");
     await page.goto(link);
-    await expect(works ? page.getByRole("link", { name: "Capacity" }) : page.getByRole("alert")).toBeVisible();
+    await expect(
+      works ? page.getByRole("link", { name: "Hosts", exact: true }) : page.getByRole("alert"),
+    ).toBeVisible();
     expect(page.url()).not.toContain("code");
   }
 });
@@ -124,7 +126,7 @@ test("a reader sees no other project, and is told which rule forbids a button", 
   await expect(page.getByText("Nothing found.")).toBeVisible();
   await page.goto(`${cloud.url}/ui/instances/${foreign}`);
   await expect(page.getByText("This project has no such instance.")).toBeVisible();
-  await page.goto(`${cloud.url}/ui/capacity`);
+  await page.goto(`${cloud.url}/ui/hosts`);
   await expect(page.getByRole("heading", { name: "Not found" })).toBeVisible();
 });
 

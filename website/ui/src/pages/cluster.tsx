@@ -110,21 +110,7 @@ function Duties({ self, members = [] }: { self: Self; members?: Member[] }) {
       </>
     );
   }
-  return (
-    <>
-      {failures}
-      <ul class="duties">
-        {self.duties.map(({ name, running, last_error }) => (
-          <li key={name}>
-            <State is="" tone={last_error ? "warn" : running ? "good" : "off"}>
-              <span>{name}</span>
-            </State>{" "}
-            <span class={running ? "unseen" : "muted"}>{running ? "running" : "not running"}</span>
-          </li>
-        ))}
-      </ul>
-    </>
-  );
+  return failures.length > 0 ? failures : <State is="ok">No duty is failing.</State>;
 }
 
 function Stores() {
@@ -140,7 +126,7 @@ function Stores() {
             search={({ host, name, zone, status }) => [host, name, zone, status]}
             empty={<Empty text="No host has a volume store. Add one to the configuration of a host to get volumes." />}
             columns={{
-              Host: ({ host_id, host }) => <a href={href("capacity", host_id)}>{host}</a>,
+              Host: ({ host_id, host }) => <a href={href("hosts", host_id)}>{host}</a>,
               Store: ({ name }) => name,
               State: ({ status, reason }) => (
                 <>

@@ -9,7 +9,7 @@ const singleKeys = () => localStorage.getItem("single-keys") !== "off";
 
 export function showKeys() {
   const keys = {
-    "Ctrl K": "Search or do",
+    "Ctrl K": "Search",
     "/": "Filter the list",
     c: "Create an instance",
     "↑ ↓ Enter": "Move in a list, and open a row",

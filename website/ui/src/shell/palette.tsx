@@ -56,7 +56,7 @@ async function search(typed: string, others: Promise<Hit[]>): Promise<Hit[]> {
     kind: "host",
     id,
     name,
-    to: href("capacity", id),
+    to: href("hosts", id),
   }));
   const hits: Hit[] = [
     ...[...commands(), ...machines, ...(await others)]
@@ -135,4 +135,4 @@ function Palette() {
   );
 }
 
-export const openPalette = () => show("Search or do", <Palette />, "palette");
+export const openPalette = () => show("Search", <Palette />, "palette");

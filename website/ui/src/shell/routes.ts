@@ -24,16 +24,24 @@ const all: Route[] = [
   { name: "", title: "Overview", key: "v", page: Overview },
   { name: "instances", title: "Instances", key: "i", page: InstancePages },
   { name: "images", title: "Images", key: "m", service: "image", load: () => import("../pages/images") },
+  { name: "flavors", title: "Flavors", key: "f", load: () => import("../pages/flavors") },
   { name: "networks", title: "Networks", key: "n", service: "network", load: () => import("../pages/networks") },
   { name: "volumes", title: "Volumes", key: "d", service: "volume", load: () => import("../pages/volumes") },
   { name: "backups", title: "Backups", key: "b", load: () => import("../pages/backups") },
   { name: "jobs", title: "Jobs", key: "j", load: () => import("../pages/jobs") },
   { name: "keys", title: "Keys", key: "k", load: () => import("../pages/keys") },
   { name: "project", title: "Project", key: "p", load: () => import("../pages/project") },
-  { name: "capacity", title: "Capacity", key: "h", operator: true, load: () => import("../pages/capacity") },
+  { name: "hosts", title: "Hosts", key: "h", operator: true, load: () => import("../pages/capacity") },
   { name: "operations", title: "Operations", key: "o", operator: true, load: () => import("../pages/operations") },
   { name: "cluster", title: "Cluster", key: "r", operator: true, load: () => import("../pages/cluster") },
-  { name: "access", title: "Access", key: "a", operator: true, load: () => import("../pages/access") },
+  {
+    name: "access",
+    title: "Access",
+    key: "a",
+    operator: true,
+    service: "identity",
+    load: () => import("../pages/access"),
+  },
 ];
 
 /** The pages that the user has. */

@@ -53,7 +53,7 @@ function Header() {
         ))}
       </Menu>
       <button type="button" class="search" onClick={openPalette}>
-        Search<span> or do…</span> <kbd>Ctrl K</kbd>
+        Search <kbd>Ctrl K</kbd>
       </button>
       <span class="connection" role="status">
         {lostSince.value === 0 ? <State is="live" tone="good" /> : project && <State is="connecting" tone="warn" />}

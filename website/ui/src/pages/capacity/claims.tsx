@@ -10,7 +10,7 @@ export const shareOf = (part: number, whole: number) => (whole > 0 ? part / whol
 /** A host that is blocked is up and enabled, but takes no instances: it is forced down, or fails a check. */
 export function stateOf(host: HostRow): { is: string; tone: Tone } {
   if (host.status !== "up") return { is: host.status, tone: host.status === "down" ? "bad" : "warn" };
-  if (host.draining) return { is: "emptying", tone: "busy" };
+  if (host.draining) return { is: "draining", tone: "busy" };
   if (host.disabled) return { is: "disabled", tone: "off" };
   return host.schedulable ? { is: "up", tone: "good" } : { is: "blocked", tone: "warn" };
 }

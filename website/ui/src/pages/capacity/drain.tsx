@@ -1,4 +1,4 @@
-// Emptying a host: the plan, and then the progress.
+// Draining a host: the plan, and then the progress.
 import { option } from "../../api/change";
 import { ApiError, get, send } from "../../api/http";
 import type { Drain, DrainItem, DrainOptions, DrainPlan, HostRow } from "../../api/types";
@@ -43,10 +43,10 @@ function Preview({ row, options }: { row: HostRow; options: DrainOptions }) {
             <p class={`notice ${complete ? "good" : "warn"}`} role="status">
               <strong>
                 {items.length > 0
-                  ? `${count(doneIn(items))} of ${count(items.length)} can move.`
-                  : "Nothing has to move."}
+                  ? `${count(doneIn(items))} of ${count(items.length)} can migrate.`
+                  : "Nothing has to migrate."}
               </strong>{" "}
-              {partial ? "The time for planning ran out, so more may move." : "Nothing has changed yet."}
+              {partial ? "The time for planning ran out, so more may migrate." : "Nothing has changed yet."}
             </p>
             <div class="plan" tabIndex={items.length > 0 ? 0 : undefined}>
               <Table
@@ -67,15 +67,15 @@ function Preview({ row, options }: { row: HostRow; options: DrainOptions }) {
   );
 }
 
-export const empty = (row: HostRow) =>
+export const askDrain = (row: HostRow) =>
   ask({
-    title: `Empty ${row.name}`,
-    verb: "Empty",
+    title: `Drain ${row.name}`,
+    verb: "Drain",
     body: (values) => (
       <>
         <Input label="Reason" name="reason" maxLength={255} hint="The host stays disabled until you enable it." />
-        <Check label="Leave running guests that cannot move live" name="no_restart" />
-        <Check label="Also move volumes whose only copy is here" name="volumes" />
+        <Check label="Leave running guests that cannot migrate live" name="no_restart" />
+        <Check label="Also migrate volumes whose only copy is here" name="volumes" />
         <Preview row={row} options={optionsOf(values)} />
       </>
     ),
@@ -91,9 +91,9 @@ export const empty = (row: HostRow) =>
 
 const cancel = (row: HostRow) =>
   ask({
-    title: `Stop emptying ${row.name}?`,
-    verb: "Stop",
-    body: <p>The present moves finish, and no others begin. The host stays disabled.</p>,
+    title: `Cancel the drain of ${row.name}?`,
+    verb: "Cancel the drain",
+    body: <p>The running migrations finish, and no others begin. The host stays disabled.</p>,
     change: () => ({
       requests: [{ method: "DELETE", path: pathOf(row) }],
       kilonova: [["host", "drain", "-cancel", row.name]],
@@ -123,12 +123,12 @@ export function DrainProgress({ row }: { row: HostRow }) {
     </>
   );
   return (
-    <Card title={row.draining ? "Emptying" : "Last emptying"} tools={tools}>
+    <Card title={row.draining ? "Drain" : "Last drain"} tools={tools}>
       <Failure error={error} />
       {drain.reason && <p>{drain.reason}</p>}
-      <Meter label="Moved" used={doneIn(items)} limit={items.length} progress />
+      <Meter label="Migrated" used={doneIn(items)} limit={items.length} progress />
       <Table
-        label="Moves"
+        label="Migrations"
         rows={items}
         empty={null}
         columns={{

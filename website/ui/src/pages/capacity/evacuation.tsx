@@ -109,7 +109,9 @@ export function Evacuation({ host }: { host: Host }) {
   );
   const fates = loaded.data?.domains.find(({ name }) => name === host.name)?.instances;
   const ready = fates?.filter(({ verdict, needs_fencing }) => verdict === "movable" && !needs_fencing) ?? [];
-  const why = fates?.some(({ needs_fencing }) => needs_fencing) ? "Fence the host first." : "No instance can move.";
+  const why = fates?.some(({ needs_fencing }) => needs_fencing)
+    ? "Fence the host first."
+    : "No instance can be evacuated.";
   const tools = (
     <>
       {host.forced_down ? (

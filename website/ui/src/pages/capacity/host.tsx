@@ -17,7 +17,7 @@ import { Table } from "../../widgets/table";
 import { InstanceState } from "../instances/status";
 import { Age, nameOf } from "../operations/recent";
 import { Claims, percent, stateOf } from "./claims";
-import { DrainProgress, drainRule, empty } from "./drain";
+import { askDrain, DrainProgress, drainRule } from "./drain";
 import { Evacuation, serviceRule } from "./evacuation";
 
 function setStatus({ id, name }: HostRow, verb: "enable" | "disable", reason = ""): Change {
@@ -85,9 +85,9 @@ function Summary({ row, host }: { row: HostRow; host?: Host }) {
       <Button
         rule={drainRule}
         off={(row.status === "down" || !!host?.forced_down) && "The host is down. Evacuate its instances instead."}
-        onClick={() => empty(row)}
+        onClick={() => askDrain(row)}
       >
-        Empty…
+        Drain…
       </Button>
     </>
   );

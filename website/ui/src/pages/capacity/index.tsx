@@ -80,7 +80,7 @@ const hasRoom = (host: HostRow, { vcpus, ram, disk }: Flavor) =>
   host.memory_mib - host.memory_claimed_mib >= ram &&
   host.disk_gib - host.disk_claimed_gib >= disk;
 
-const linkTo = (id: string) => href("capacity", id) + location.search;
+const linkTo = (id: string) => href("hosts", id) + location.search;
 const unknown = <span class="muted">unknown</span>;
 
 const columns: Record<string, (host: HostRow) => ComponentChildren> = {
@@ -135,17 +135,17 @@ function Hosts({ all, chosen, room }: { all: HostRow[]; chosen?: string; room?: 
         />
       )}
       {details || (
-        <p class="muted">Choose a host to see its instances, or to empty it. The arrow keys move on the map.</p>
+        <p class="muted">Choose a host to see its instances, or to drain it. The arrow keys move on the map.</p>
       )}
     </>
   );
 }
 
-export default function Capacity({ path: [chosen] }: { path: string[] }) {
+export default function HostPages({ path: [chosen] }: { path: string[] }) {
   const sizes = useLoad(flavors).data ?? [];
   const room = sizes.find(({ name }) => name === parameter("room"));
   return (
-    <Page title="Capacity" tools={<Filter hint="Name, zone or state" />}>
+    <Page title="Hosts" tools={<Filter hint="Name, zone or state" />}>
       <div class="choices">
         <Choice label="View" name="view" options={Object.entries({ "": "map", table: "table" })} />
         {parameter("view") !== "table" && (

@@ -119,7 +119,7 @@ const Legend = () => (
       0 % <span class="shades" /> 100 %
     </span>{" "}
     <span>· not measured</span> <span class="bad">✕ down</span> <span class="warn">▲ suspect or blocked</span>{" "}
-    <span class="busy">□ emptying</span> <span>□ disabled</span>
+    <span class="busy">□ draining</span> <span>□ disabled</span>
   </p>
 );
 

@@ -64,8 +64,8 @@ export const reboot: Action = {
   change: ({ id }) => act(id, { reboot: { type: "SOFT" } }, ["reboot"], ["reboot", "--soft"]),
 };
 
-export const move: Action = {
-  name: "Move",
+export const migrate: Action = {
+  name: "Migrate",
   rule: "os-migrate-server:migrate_live",
   applies: (target) => me().admin && from("active", "paused", "stopped")(target),
   change: ({ id, state }) =>
@@ -92,7 +92,7 @@ export const remove: Action = {
 };
 
 const resized = (verb: string): Action => ({
-  name: `${verb} the move`,
+  name: `${verb} the resize`,
   rule: `servers:${verb.toLowerCase()}_resize`,
   applies: from("resized"),
   change: ({ id }) => {
@@ -105,7 +105,7 @@ export const common = [start, stop, reboot, harmless(resized("Confirm")), resize
 
 export const others: Action[] = [
   {
-    name: "Reset",
+    name: "Hard reboot",
     rule: "servers:reboot",
     applies: from("active", "stopped", "paused", "suspended", "error"),
     change: ({ id }) => act(id, { reboot: { type: "HARD" } }, ["reboot", "-hard"], ["reboot", "--hard"]),
@@ -121,7 +121,7 @@ export const others: Action[] = [
   harmless(plain("Restore", "os-deferred-delete:restore", from("soft-delete"))),
   harmless(plain("Lock", "os-lock-server:lock", ({ locked }) => !locked)),
   harmless(plain("Unlock", "os-lock-server:unlock", ({ locked }) => locked)),
-  move,
+  migrate,
 ];
 
 /** Requests at a time. The browser has six connections, and the stream needs one. */

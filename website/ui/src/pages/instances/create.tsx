@@ -52,7 +52,7 @@ function Sizes({ sizes, image, wish }: { sizes: Choices["sizes"]; image?: Image;
   );
   return (
     <fieldset class="sizes">
-      <legend>Size</legend>
+      <legend>Flavor</legend>
       {sizes.map((size) => (
         <label key={size.id}>
           <input type="radio" name="flavor" value={size.id} defaultChecked={size === (enough ?? sizes[0])} required />

@@ -82,7 +82,7 @@ export function Placement({
       : []),
     ...(enable_hosts ? [`enabling ${enable_hosts.join(", ")}`] : []),
     ...(add_hosts ? [`${counted(add_hosts.count, "more host")} like ${add_hosts.like}`] : []),
-    ...(migrations ? [`moving ${counted(migrations.length, "instance")}`] : []),
+    ...(migrations ? [`migrating ${counted(migrations.length, "instance")}`] : []),
   ]);
   return (
     <>

@@ -28,9 +28,9 @@ async function resize({ id, name, flavor }: Instance) {
     verb: "Resize",
     body: (
       <Select
-        label="Size"
+        label="Flavor"
         name="flavor"
-        hint="The guest restarts. Afterwards you confirm the move, or revert it."
+        hint="The guest restarts. Afterwards you confirm the resize, or revert it."
         options={options.map((f) => ({ id: f.id, name: `${f.name}: ${sizeOf(f)}` }))}
       />
     ),
@@ -83,8 +83,8 @@ async function rebuild({ id, name, image_id }: Instance) {
 
 const snapshot = ({ id, name }: Instance) =>
   ask({
-    title: `Make an image of ${name}`,
-    verb: "Make the image",
+    title: `Take a snapshot of ${name}`,
+    verb: "Take",
     body: <Input label="Name" name="name" defaultValue={`${name}-${new Date().toISOString().slice(0, 10)}`} required />,
     change: (values) => {
       const to = values.text("name");
@@ -108,7 +108,7 @@ export function FormButtons({ instance }: { instance: Instance }) {
     ["Rename", "servers:update", true, rename],
     ["Resize", "servers:resize", built, resize],
     ["Rebuild", "servers:rebuild", built || (state === "error" && !!instance.launched_at), rebuild],
-    ["Make an image", "servers:create_image", built, snapshot],
+    ["Take a snapshot", "servers:create_image", built, snapshot],
     ["Evacuate", "os-evacuate", me().admin && instance.host_status === "down", evacuate],
   ];
   return (

@@ -74,7 +74,7 @@ function Summary({ instance }: Props) {
   ).data;
   const row = instances.find(id);
   const facts = {
-    Size: `${flavor.name}: ${sizeOf({ vcpus: flavor.vcpus, ram: flavor.memory_mib, disk: flavor.root_gib })}`,
+    Flavor: `${flavor.name}: ${sizeOf({ vcpus: flavor.vcpus, ram: flavor.memory_mib, disk: flavor.root_gib })}`,
     Image: imageName || image_id,
     Addresses: row?.addresses.filter((address) => !row.floating.includes(address)).join(", "),
     "Floating IPs": row?.floating.join(", "),
@@ -83,7 +83,7 @@ function Summary({ instance }: Props) {
     ...(instance.job && {
       Job: <a href={`${href("jobs", instance.job)}?project=${instance.project_id}`}>{instance.job}</a>,
     }),
-    Host: host_id && <a href={href("capacity", host_id)}>{host}</a>,
+    Host: host_id && <a href={href("hosts", host_id)}>{host}</a>,
     Power: instance.power_reason,
     Tags: instance.tags.join(", "),
     Metadata: Object.entries(instance.metadata)

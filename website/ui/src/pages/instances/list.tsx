@@ -10,7 +10,7 @@ import { type Column, Grid } from "../../widgets/grid";
 import { Await, Empty, Page } from "../../widgets/page";
 import { Filter, NoMatch } from "../../widgets/table";
 import { Age, nameOf } from "../operations/recent";
-import { ActionButtons, CopyActions, common, move, others, remove, ruleOf } from "./actions";
+import { ActionButtons, CopyActions, common, migrate, others, remove, ruleOf } from "./actions";
 import { matcher, serverFilter } from "./filter";
 import { InstanceState } from "./status";
 
@@ -169,9 +169,9 @@ export function InstanceList() {
       {rows && targets.length > 0 && (
         <section id="actions" class="tools chosen" aria-label="Chosen instances">
           <strong>{count(targets.length)} chosen</strong>
-          <ActionButtons actions={[...common, move, remove]} targets={targets} />
+          <ActionButtons actions={[...common, migrate, remove]} targets={targets} />
           <Menu text="More">
-            <ActionButtons actions={others.filter((action) => action !== move)} targets={targets} />
+            <ActionButtons actions={others.filter((action) => action !== migrate)} targets={targets} />
           </Menu>
           <CopyActions targets={targets} />
           {targets.length < rows.length && (

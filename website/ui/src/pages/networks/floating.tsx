@@ -46,7 +46,7 @@ const allocate = (external: Network[]) =>
     },
   });
 
-async function askLead(floating: FloatingIP) {
+async function askAttach(floating: FloatingIP) {
   const all = await networking<Port>("ports", { project_id: projectId() });
   const ports = all.filter(({ device_owner }) => device_owner.startsWith("compute:") || device_owner === "Octavia");
   if (ports.length === 0) throw new Error("No instance of the project is on a network.");
@@ -57,8 +57,8 @@ async function askLead(floating: FloatingIP) {
     }))
     .sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   ask({
-    title: `Lead ${floating.floating_ip_address} to an instance`,
-    verb: "Lead",
+    title: `Attach ${floating.floating_ip_address} to an instance`,
+    verb: "Attach",
     body: <Select label="Instance" name="port" options={options} hint="Its network needs a router with a gateway." />,
     change: (values) =>
       lead(
@@ -84,8 +84,8 @@ function Target({ floating }: { floating: FloatingIP }) {
   const instance = instanceOf(floating);
   if (!floating.port_id) {
     return (
-      <Button rule="network/update_floatingip" onClick={() => askLead(floating)}>
-        Lead to an instance
+      <Button rule="network/update_floatingip" onClick={() => askAttach(floating)}>
+        Attach to an instance
       </Button>
     );
   }
@@ -127,14 +127,14 @@ export function FloatingIPs() {
             columns={{
               Address: (row) => row.floating_ip_address,
               State: (row) => <State is={row.port_id ? row.status : "free"} />,
-              "Leads to": (row) => <Target floating={row} />,
+              "Attached to": (row) => <Target floating={row} />,
               Network: (row) => nameIn(all.external, row.floating_network_id),
               Actions: (row) => (
                 <Menu text="⋯" label={`Actions for ${row.floating_ip_address}`}>
                   {row.port_id && (
                     <>
-                      <Button rule="network/update_floatingip" onClick={() => askLead(row)}>
-                        Lead to another instance…
+                      <Button rule="network/update_floatingip" onClick={() => askAttach(row)}>
+                        Attach to another instance…
                       </Button>
                       <Button rule="network/update_floatingip" onClick={() => perform(lead(row))}>
                         Detach

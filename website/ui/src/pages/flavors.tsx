@@ -1,16 +1,16 @@
-import { type Change, operands, perform } from "../../api/change";
-import { list, send } from "../../api/http";
-import { compute, type Flavor } from "../../api/openstack";
-import { deletion, orDelete, post } from "../../api/rest";
-import { count, gibibytes, mebibytes } from "../../format";
-import { useLoad } from "../../live/load";
-import { Button } from "../../widgets/button";
-import { ask, askDelete } from "../../widgets/dialog";
-import { Input, linesOf, pairsOf, TextArea, type Values } from "../../widgets/field";
-import { Uses } from "../../widgets/inventory";
-import { Await, Empty } from "../../widgets/page";
-import { Table } from "../../widgets/table";
-import { ruleOf } from "../instances/actions";
+import { type Change, operands, perform } from "../api/change";
+import { list, send } from "../api/http";
+import { compute, type Flavor } from "../api/openstack";
+import { deletion, orDelete, post } from "../api/rest";
+import { count, gibibytes, mebibytes } from "../format";
+import { useLoad } from "../live/load";
+import { Button } from "../widgets/button";
+import { ask, askDelete } from "../widgets/dialog";
+import { Input, linesOf, pairsOf, TextArea, type Values } from "../widgets/field";
+import { Uses } from "../widgets/inventory";
+import { Await, Empty, Page } from "../widgets/page";
+import { Filter, Table } from "../widgets/table";
+import { ruleOf } from "./instances/actions";
 
 const path = `${compute}/flavors`;
 
@@ -67,7 +67,7 @@ const create = () =>
     },
   });
 
-export const CreateFlavor = () => (
+const CreateFlavor = () => (
   <Button look="primary" rule={ruleOf("os-flavor-manage:create")} onClick={create}>
     Create flavor
   </Button>
@@ -81,7 +81,7 @@ const remove = ({ id, name }: Flavor) =>
     <Uses kind="flavor" id={id} />,
   );
 
-export const Flavors = () => (
+const FlavorTable = () => (
   <Await {...useLoad(() => list<Flavor>(`${path}/detail?is_public=None&sort_key=memory_mb`, "flavors"))}>
     {(rows) => (
       <Table
@@ -120,3 +120,17 @@ export const Flavors = () => (
     )}
   </Await>
 );
+
+export default function Flavors() {
+  const tools = (
+    <>
+      <Filter />
+      <CreateFlavor />
+    </>
+  );
+  return (
+    <Page title="Flavors" tools={tools}>
+      <FlavorTable />
+    </Page>
+  );
+}

@@ -43,6 +43,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/notification"
+	"github.com/kilonova-cloud/kilonova/server/problem"
 	"github.com/kilonova-cloud/kilonova/server/region"
 	"github.com/kilonova-cloud/kilonova/version"
 )
@@ -55,7 +56,8 @@ type agent struct {
 	logger hclog.InterceptLogger
 	lock   *os.File
 
-	history native.History
+	history  native.History
+	problems *problem.Finder
 
 	tls     *rpc.TLS // nil without TLS on RPC
 	rpc     *rpc.Server
@@ -235,6 +237,7 @@ func (a *agent) start(ctx context.Context) error {
 		a.goDuty(ctx, "abandoned-uploads", func(ctx context.Context) { image.RunRecovery(ctx, a.server, a.logger) })
 		a.goDuty(ctx, "object-copies", a.objects.Load().Run)
 		a.goDuty(ctx, "history", func(ctx context.Context) { a.history.Run(ctx, a.server) })
+		a.goDuty(ctx, "problems", a.problems.Run)
 		a.goDuty(ctx, "image-imports", func(ctx context.Context) { a.images.Imports.Run(ctx, a.server) })
 		a.goDuty(ctx, "backup-scans", a.backups.RunScans)
 		a.goDuty(ctx, "backup-tasks", a.backups.RunTasks)
@@ -373,6 +376,7 @@ func (a *agent) newServer() error {
 	}
 	cfg.ImageSource = a.images.Stores.OpenElsewhere
 	cfg.BackupSink = a.putBackup
+	cfg.Expiring = a.member.Expiring
 	a.keepObjects(&cfg)
 	if a.server, err = cluster.NewServer(cfg, a.rpc, a.pool); err != nil {
 		return err

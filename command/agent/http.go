@@ -35,6 +35,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/metadata"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
+	"github.com/kilonova-cloud/kilonova/server/problem"
 	"github.com/kilonova-cloud/kilonova/server/region"
 	"github.com/kilonova-cloud/kilonova/version"
 )
@@ -188,6 +189,8 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	computing := compute.New(a.server, co, others)
 	a.link.Compute = compute.LocalPeer{Service: computing, Policy: a.policy.live, Render: computeapi.Render,
 		Audit: computeapi.Auditor(a.audit.Write)}
+	a.problems = problem.New(a.server, problem.Options{LostObjects: a.objects.Load().Lost, Regions: a.regions.Survey,
+		Logger: a.logger.Named("problems")})
 	parts := apis.Parts{Core: a.server, Compute: computing, Identity: identities, Network: own, Volume: storage,
 		Log: a.logger, Membership: a.member, Native: native.Options{Auth: auth, Version: version.Get().Version,
 			Compute:       computing,
@@ -198,6 +201,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			ReadJob:       jobfile.ReadPlain,
 			Metrics:       scrape,
 			History:       &a.history,
+			Problems:      a.problems,
 			LostObjects:   a.objects.Load().Lost,
 			Keys:          a.readKeys,
 			Fences:        a.server.Fences(),
@@ -205,7 +209,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	parts.Native.ManualEvacuation = !a.config.Server.AutoEvacuate
 	registry.MustRegister(gauges.Collector(a.jobs.Metrics), gauges.Collector(a.maintenance.Metrics),
 		gauges.Collector(a.regions.Metrics), gauges.Collector(a.objects.Load().Metrics),
-		gauges.Collector(a.backups.Metrics))
+		gauges.Collector(a.backups.Metrics), gauges.Collector(a.problems.Metrics))
 	if a.glance == nil {
 		parts.Image = images
 	}

@@ -102,6 +102,8 @@ type Config struct {
 	BackupSink func(ctx context.Context, sums nomadlike.BlobSums) (stores []string, err error)
 	// ObjectCopies, if set, says whether this server has its share of the objects. It counts as that of the images.
 	ObjectCopies func() structs.ImageCopies
+	// Expiring, if set, returns the certificates that this server knows to expire soon.
+	Expiring func() []structs.ExpiringCertificate
 	// BindPorts connects the ports of an instance to a host in an external Network service, and
 	// returns the interfaces. It is nil if this cluster has the networks.
 	BindPorts func(ctx context.Context, core nomadlike.Core, ins *instances.Instance, host *instances.Host,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -16,6 +17,9 @@ import (
 
 // surveyInterval is how often the leader surveys the servers.
 const surveyInterval = 2 * time.Second
+
+// maxDutyError limits the error of a duty in the answer to a survey, in bytes.
+const maxDutyError = 500
 
 // Survey asks all Raft peers for their status. Gossip is no source for it, because every agent can
 // influence gossip.
@@ -106,6 +110,15 @@ func (s *Server) identity() *structs.ServerIdentity {
 	id.BadDisk, id.Clock = s.node.DiskError() != nil, now()
 	if err := s.condition(); err != nil {
 		id.Problem = err.Error()
+	}
+	for _, d := range s.duties.Status() {
+		if d.LastErr != "" {
+			failing := structs.FailingDuty{Name: d.Name, Error: clip.Line(d.LastErr, maxDutyError)}
+			id.FailingDuties = append(id.FailingDuties, failing)
+		}
+	}
+	if s.cfg.Expiring != nil {
+		id.Expiring = s.cfg.Expiring()
 	}
 	return id
 }

@@ -75,6 +75,25 @@ type ServerIdentity struct {
 	BadDisk bool `codec:"disk,omitempty"`
 	// Clock is the time of the answer, or 0 if the server's program is too old to report it.
 	Clock Time `codec:"clock,omitempty"`
+	// FailingDuties and Expiring are also empty if the server's program is too old to report them.
+	FailingDuties []FailingDuty         `codec:"duties,omitempty"`
+	Expiring      []ExpiringCertificate `codec:"certs,omitempty"`
+}
+
+// FailingDuty is background work of a server whose last round has failed.
+type FailingDuty struct {
+	Name  string `codec:"n"`
+	Error string `codec:"e"`
+}
+
+// ExpiringCertificate is a certificate that should have been replaced by the time Since.
+type ExpiringCertificate struct {
+	Use string `codec:"u"` // ca, rpc or http
+	// Host has reported the certificate to the server. Otherwise it is the server's own, in File.
+	Host    string `codec:"h,omitempty"`
+	File    string `codec:"f,omitempty"`
+	Since   Time   `codec:"s"`
+	Expires Time   `codec:"e"`
 }
 
 // ImageCopies says whether a server has its share of the image data.

@@ -8,12 +8,12 @@ import (
 )
 
 var (
-	metricAge = gauges.New("kilonova_backup_age_seconds",
+	metricAge = gauges.New("backup_age_seconds",
 		"Time since the last backup of the policy's source that has waited longest.", "project_id", "policy")
-	metricOverdue = gauges.New("kilonova_backup_overdue_instances",
+	metricOverdue = gauges.New("backup_overdue_instances",
 		"Instances and other sources of a policy whose backup has failed or is late.", "project_id", "policy")
-	metricFaulty = gauges.New("kilonova_backups_faulty", "Backups that have failed, or cannot be restored.", "status")
-	metricStored = gauges.New("kilonova_backup_stored_bytes", "Size of the backups in a target.", "target")
+	metricFaulty = gauges.New("backups_faulty", "Backups that have failed, or cannot be restored.", "status")
+	metricStored = gauges.New("backup_stored_bytes", "Size of the backups in a target.", "target")
 )
 
 // Metrics sets the gauges of backups.

@@ -60,7 +60,7 @@ func TestPolicyRunsOneBackupOnAHost(t *testing.T) {
 	}
 	require.ElementsMatch(t, tagged, done)
 	require.Empty(t, c.round())
-	require.NoError(t, overdue(c.core.Stale(), c.clock))
+	require.Zero(t, c.gauge(metricOverdue))
 }
 
 func TestOnlyCompleteBackupsExpireOthers(t *testing.T) {
@@ -95,7 +95,6 @@ func TestOnlyCompleteBackupsExpireOthers(t *testing.T) {
 		require.Empty(t, c.round(), "a pause follows a failure")
 	}
 	require.Len(t, available(), 3)
-	require.ErrorContains(t, overdue(c.core.Stale(), c.clock), string(id))
 	require.Equal(t, 1.0, c.gauge(metricOverdue))
 	require.Equal(t, (5 * day).Seconds(), c.gauge(metricAge))
 

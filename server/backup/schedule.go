@@ -38,7 +38,6 @@ func (s *Service) Keep(ctx context.Context, l duty.Lead) {
 		for range backups.Policies(round.Watch(rd)) { // a user may ask for a run
 			break
 		}
-		duty.Report(ctx, "overdue", overdue(rd, s.Now()))
 		duty.Report(ctx, "upkeep", s.Upkeep(ctx, l))
 		return s.BeginRuns(ctx, l)
 	})
@@ -119,19 +118,6 @@ func (s *Service) beginRun(ctx context.Context, l duty.Lead, rd state.Reader, r 
 	req.Backup.Error, req.Backup.Cause = err.Error(), err.Error()
 	_, err = backups.Refuse.Propose(ctx, l, &req.Backup)
 	return false, err
-}
-
-// overdue returns an error for the first policy with an overdue source.
-func overdue(rd state.Reader, now time.Time) error {
-	for p := range backups.Policies(rd) {
-		for st := range Standings(rd, p, now) {
-			if st.Overdue {
-				return fmt.Errorf("%s %s has no current backup: see `kilonova backup policy status %s`", st.Kind,
-					st.ID, p.ID)
-			}
-		}
-	}
-	return nil
 }
 
 // Upkeep asks for the verifications that are due, and repeats failed prunes. It returns the first lasting failure

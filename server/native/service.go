@@ -28,6 +28,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/problem"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -68,6 +69,8 @@ type Options struct {
 	Notifications notification.Settings
 	// LostObjects is objectstore.Store.Lost; nil has none.
 	LostObjects func(context.Context) ([]objectstore.LostObject, error)
+	// Problems answers /problems. The caller runs it.
+	Problems *problem.Finder
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices
 	// ManualEvacuation says that the leader evacuates no instance by itself.
@@ -188,6 +191,8 @@ func (s *service) routes() []httpapi.Route {
 			Handler: listVolumeStores},
 		{Method: get, Path: "/policy/allowed", Rule: policy.Define("kilonova:policy:allowed", policy.Anybody),
 			Query: allowedQuery, Handler: allowedRules},
+		{Method: get, Path: "/problems", Rule: user("kilonova:problems:list"), Query: problemsQuery,
+			Handler: s.listProblems},
 		{Method: get, Path: "/history", Rule: admin("kilonova:history:show"), Query: noQuery,
 			Handler: s.opts.History.show},
 		{Method: get, Path: "/event/stream", Rule: user("kilonova:events:stream"), Query: streamQuery,
@@ -217,6 +222,6 @@ func worksCutOff(r *http.Request) bool {
 		"volume-stores", "rebalance", "jobs"}, under):
 		return httpapi.WantsStale(r)
 	}
-	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics", "federation/members"},
-		under)
+	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics", "federation/members",
+		"problems"}, under)
 }

@@ -1,7 +1,10 @@
 package membership
 
 import (
+	"cmp"
 	"crypto/x509"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -9,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // The uses of certificates, as labels of the metric.
@@ -22,6 +26,11 @@ const (
 	// warnBefore is the time before its expiry from which a certificate is logged, once a day. For one
 	// that is renewed automatically, it is at most a third of its lifetime.
 	warnBefore = 30 * 24 * time.Hour
+	// problemBefore is the time before its expiry from which a certificate is a problem, but at most a quarter of its
+	// lifetime. Clients of ACME renew at 30 days or a third, so theirs are none.
+	problemBefore = 21 * 24 * time.Hour
+	// maxExpiring limits the result of Expiring, which servers send each other often.
+	maxExpiring = 100
 	// reportAge is how long the metric keeps a host that has turned to another server, or is gone.
 	reportAge = 2 * longestSyncPeriod
 )
@@ -64,6 +73,33 @@ func (m *Member) Watch(use, file string) error {
 
 // Collector returns the metric of the certificates' expiry.
 func (m *Member) Collector() prometheus.Collector { return &m.expiry }
+
+// Expiring returns the certificates of this agent, and of the hosts that report to it, whose replacement is overdue.
+func (m *Member) Expiring() (all []structs.ExpiringCertificate) {
+	now := time.Now()
+	add := func(c structs.ExpiringCertificate, expires time.Time, lifetime time.Duration) {
+		if since := expires.Add(-min(problemBefore, lifetime/4)); since.Before(now) {
+			c.Since, c.Expires = structs.TimeOf(since), structs.TimeOf(expires)
+			all = append(all, c)
+		}
+	}
+	hostLifetime := time.Duration(math.MaxInt64) // hosts report only the expiry
+	if m.cfg.Auto {
+		hostLifetime = m.cfg.Lifetime
+	}
+	m.expiry.mu.Lock()
+	defer m.expiry.mu.Unlock()
+	for use, w := range m.expiry.own {
+		add(structs.ExpiringCertificate{Use: use, File: w.file}, w.cert.NotAfter, w.cert.NotAfter.Sub(w.cert.NotBefore))
+	}
+	for name, r := range m.expiry.hosts {
+		if r.expires != 0 && now.Sub(r.at) <= reportAge {
+			add(structs.ExpiringCertificate{Use: CertRPC, Host: name}, time.Unix(r.expires, 0), hostLifetime)
+		}
+	}
+	slices.SortFunc(all, func(a, b structs.ExpiringCertificate) int { return cmp.Compare(a.Host, b.Host) })
+	return all[:min(len(all), maxExpiring)]
+}
 
 func (e *expiry) get(use string) *x509.Certificate {
 	e.mu.Lock()

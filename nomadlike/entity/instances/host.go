@@ -172,9 +172,28 @@ const DriverUnhealthy = "driver is unhealthy"
 
 // Schedulable reports whether the host may take instances, and why not.
 func (h *Host) Schedulable() (ok bool, why string) {
-	switch {
-	case h.Disabled:
+	if h.Disabled {
 		return false, "host is disabled"
+	}
+	return h.able()
+}
+
+// Defect says why the host could not do all its work even if it were enabled, or returns "".
+func (h *Host) Defect() string {
+	if ok, why := h.able(); !ok {
+		return why
+	}
+	for _, c := range h.FailedChecks {
+		if c.Blocks != "" {
+			return c.Reason()
+		}
+	}
+	return ""
+}
+
+// able is Schedulable for a host that is enabled.
+func (h *Host) able() (ok bool, why string) {
+	switch {
 	case h.ForcedDown:
 		return false, "host is forced down"
 	case h.Status != HostUp:
@@ -252,6 +271,11 @@ type HostStatusChange struct {
 var (
 	hostTable = state.NewTable("hosts", func(v *Host) []string { return []string{string(v.ID)} },
 		state.NewIndex("name", func(v *Host, keys *state.Keys) { keys.Add(v.Name) }),
+		state.NewIndex("impaired", func(v *Host, keys *state.Keys) {
+			if v.Disabled || v.Defect() != "" {
+				keys.Add()
+			}
+		}),
 		state.NewIndex("zone", func(v *Host, keys *state.Keys) {
 			if !v.Disabled {
 				keys.Add(v.Zone)
@@ -289,6 +313,9 @@ func EnabledHostsIn(r state.Reader, zone string) iter.Seq[*Host] {
 
 // Hosts iterates over all hosts by id.
 func Hosts(r state.Reader) iter.Seq[*Host] { return hostTable.All(r) }
+
+// ImpairedHosts iterates over the hosts that are disabled or have a Defect.
+func ImpairedHosts(r state.Reader) iter.Seq[*Host] { return hostTable.Scan(r, "impaired") }
 
 // GetHostUsage returns what a host's claims add up to.
 func GetHostUsage(r state.Reader, id structs.HostID) HostUsage {

@@ -54,7 +54,17 @@ func (d *Deployment) Gates(g *Group) bool {
 	return g.Update.Canary > 0 && !d.Reverts && !d.Stable && !slices.Contains(d.Promoted, g.Name)
 }
 
-var deploymentTable = state.NewTable("job_deployments", func(v *Deployment) []string { return v.numbered(v.Version) })
+var deploymentTable = state.NewTable("job_deployments", func(v *Deployment) []string { return v.numbered(v.Version) },
+	state.NewIndex("halted", func(v *Deployment, keys *state.Keys) {
+		if v.Status == DeploymentFailed || v.Status == DeploymentWaiting || v.Status == DeploymentPaused {
+			keys.Add()
+		}
+	}))
+
+// HaltedDeployments iterates over the deployments of all jobs that wait, are paused or have failed.
+func HaltedDeployments(r state.Reader) iter.Seq[*Deployment] {
+	return deploymentTable.Scan(r, "halted")
+}
 
 // Deployments iterates over the deployments of a job, the oldest first.
 func Deployments(r state.Reader, k Key) iter.Seq[*Deployment] { return allOf(deploymentTable, r, k) }

@@ -92,6 +92,11 @@ func (r *Rollout) Active() bool {
 
 var rolloutTable = state.NewTable("job_rollouts",
 	func(v *Rollout) []string { return []string{string(v.ProjectID), v.Job} },
+	state.NewIndex("failed", func(v *Rollout, keys *state.Keys) {
+		if v.Stage == StageFailed {
+			keys.Add()
+		}
+	}),
 	state.NewIndex("active", func(v *Rollout, keys *state.Keys) {
 		if v.Active() {
 			keys.Add("1")
@@ -105,6 +110,9 @@ func GetRollout(r state.Reader, k Key) *Rollout {
 
 // ActiveRollouts iterates over the rollouts that have not ended.
 func ActiveRollouts(r state.Reader) iter.Seq[*Rollout] { return rolloutTable.Scan(r, "active", "1") }
+
+// FailedRollouts iterates over the rollouts that have failed.
+func FailedRollouts(r state.Reader) iter.Seq[*Rollout] { return rolloutTable.Scan(r, "failed") }
 
 // FindRollout is GetRollout with an error of KindNotFound.
 func FindRollout(r state.Reader, k Key) (*Rollout, error) {

@@ -49,7 +49,15 @@ type Run struct {
 	EndedAt        structs.Time `codec:"ended,omitempty"`
 }
 
-var runTable = state.NewTable("job_runs", func(v *Run) []string { return v.numbered(v.Number) })
+var runTable = state.NewTable("job_runs", func(v *Run) []string { return v.numbered(v.Number) },
+	state.NewIndex("failed", func(v *Run, keys *state.Keys) {
+		if v.Status == RunFailed {
+			keys.Add()
+		}
+	}))
+
+// FailedRuns iterates over the failed runs of all jobs.
+func FailedRuns(r state.Reader) iter.Seq[*Run] { return runTable.Scan(r, "failed") }
 
 // dispatch is what is left of a removed run with an idempotency key.
 type dispatch struct {

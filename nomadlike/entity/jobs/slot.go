@@ -180,12 +180,34 @@ var slotTable = state.NewTable("job_slots", (*Slot).id,
 			keys.Add(string(own.ID))
 		}
 	}),
+	state.NewIndex("troubled", func(v *Slot, keys *state.Keys) {
+		if v.troubled() {
+			keys.Add()
+		}
+	}),
 	state.NewIndex("changing", func(v *Slot, keys *state.Keys) {
 		unplaced := v.State == SlotPending || (v.State == SlotStarting && len(v.Sites) == 0)
 		if v.Run == 0 && v.Version > 0 && (unplaced || (v.State == SlotChanging && v.Task != TaskRetire)) {
 			keys.Add(string(v.ProjectID))
 		}
 	}))
+
+// TroubledSlots iterates over the slots that have a fault, and those of services that wait or are being repaired.
+func TroubledSlots(r state.Reader) iter.Seq[*Slot] { return slotTable.Scan(r, "troubled") }
+
+func (s *Slot) troubled() bool {
+	switch s.State {
+	case SlotStopped, SlotComplete, SlotFailed:
+		return false
+	case SlotAvailable:
+		return s.Reason != ""
+	case SlotPending:
+		return s.Run == 0 && (s.Reason != "" || s.Repairs > 0)
+	case SlotStarting, SlotChanging:
+		return s.Run == 0 && s.Repairs > 0 && s.Task != TaskRetire
+	}
+	return true
+}
 
 // Changing iterates over the slots of services that may need room on a host: they are being changed, or wait for
 // their next instance or its host. project "" is all.

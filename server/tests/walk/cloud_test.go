@@ -50,6 +50,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/problem"
 	"github.com/kilonova-cloud/kilonova/server/region"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
@@ -118,6 +119,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing, ReadJob: jobfile.ReadPlain, Backups: c.backups,
 			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
+			Problems:    problem.New(c.core, problem.Options{}),
 			Maintenance: maintenance.New(c.core, computing, maintenance.Settings{}),
 			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.WriteHeader(http.StatusOK)

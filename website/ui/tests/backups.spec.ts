@@ -130,11 +130,11 @@ test.describe(() => {
     await expect(region(page, "Overdue instances")).toContainText(/web.*never.*failed/, { timeout: 150_000 });
     await audit(page, "policies");
     await visit(page, "Overview");
-    await expect(region(page, "Overdue backups")).toContainText("web");
+    await expect(region(page, "Health")).toContainText("web");
     await audit(page, "overview-overdue");
     await open("admin");
-    await expect(region(page, "Health")).toContainText(/with warnings.*web is overdue/);
-    await region(page, "Health").getByRole("link", { name: "Why" }).click();
+    await expect(region(page, "Health")).toContainText(/with warnings.*overdue for instance web/);
+    await region(page, "Health").getByRole("link", { name: "Show" }).click();
     await expect(region(page, "Overdue instances")).toContainText("no scratch space");
 
     await open("demo", "backups/policies");

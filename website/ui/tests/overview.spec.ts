@@ -26,7 +26,11 @@ test("the first line says whether the cluster is well, and one click leads to th
   await cloud.run("demo", "big", "-flavor huge -detach");
   await expect(firstLine).toContainText("Needs attention: 1 of 1 server, 3 of 4 hosts up.");
   const problems = page.getByRole("list", { name: "Problems" }).getByRole("listitem");
-  await expect(problems).toHaveText([/sim-1 down for .*, 2 instances on it/, /1 build found no host: big/]);
+  await expect(problems).toHaveText([
+    /Host sim-1 is down, with 2 instances on it host-down, for .* Next: kilonova host status sim-1/,
+    /The state of 2 instances is unknown/,
+    /Instance big is in error: No valid host.* in project demo/,
+  ]);
   await expect(region(page, "What still fits")).toContainText(/huge.*none/);
   await audit(page, "overview-down");
   expect(await clicks()).toBe(0);
@@ -84,6 +88,6 @@ test("a user sees the project's instances, quota and failures", async ({ page, o
   await expect(region(page, "Last changes")).toContainText("web-2 delete by demo");
   await expect(page.locator("body")).not.toContainText("host-");
   await audit(page, "overview-user");
-  await region(page, "Failures").getByRole("link", { name: "Why" }).click();
+  await region(page, "Health").getByRole("link", { name: "Show" }).click();
   await expect(region(page, "Why it failed")).toBeVisible();
 });

@@ -1761,6 +1761,31 @@ export interface PortProblem {
   advice: string;
 }
 
+/** CloudProblem is something that needs a person. */
+export interface CloudProblem {
+  /** Kind, such as "host-down", names a section of the manual's page on problems. Later releases add kinds. */
+  kind: string;
+  severity: string;
+  /** ProjectID is "" for a problem of the cloud itself. ProjectName is also "" if the project is gone or external. */
+  project_id: string;
+  project_name: string;
+  /** Subject is the name or id of what has the problem. With Kind and ProjectID it identifies the problem. */
+  subject: string;
+  what: string;
+  /** Since is when it began, or if the cluster has no record of that, when the server first saw it. */
+  since: Time;
+  /** Next is the command line to run next. */
+  next: string;
+}
+
+/** ProblemList is what is wrong with a cloud or a project. All is well if it is empty. */
+export interface ProblemList {
+  /** Problems has up to 100 of each kind, the critical kinds first. */
+  problems: CloudProblem[];
+  /** Counts has the number of all problems for each kind that has any. */
+  counts: Record<string, number>;
+}
+
 /** ProviderRule drops packets of all instances, whatever their security groups allow. */
 export interface ProviderRule {
   name: string;

@@ -1,6 +1,5 @@
-// The policies with their overdue instances, which the overview also shows.
+// The policies with their overdue instances.
 import { list, query } from "../../api/http";
-import { forbidden } from "../../api/session";
 import type { BackupPolicy } from "../../api/types";
 import { useLoad } from "../../live/load";
 
@@ -13,9 +12,3 @@ export const readPolicies = (everywhere: boolean) =>
 /** The server looks at every instance of each policy for this, so the reads have a pace. */
 export const usePolicies = (read: () => Promise<BackupPolicy[]>, keys: unknown[] = []) =>
   useLoad(read, ["backup_policies", "backups", "instances"], keys, 5000, (all) => (all.length > 0 ? refresh : 0));
-
-/** A user whose roles do not show policies gets none. */
-export function useOverdue(everywhere: boolean) {
-  const hidden = !!forbidden("kilonova:backup_policies:show");
-  return usePolicies(async () => (hidden ? [] : readPolicies(everywhere)), [hidden]);
-}

@@ -9,7 +9,7 @@ import { Await, Card, Empty, Failure } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Claims, percent, shareOf, sumOf } from "../capacity/claims";
 import { Activity, maxRunning, useRunning } from "./activity";
-import { Health } from "./health";
+import { CloudHealth } from "./health";
 import { Trend } from "./trend";
 
 const hostsUp = () => hosts.all?.filter(({ status }) => status === "up");
@@ -36,8 +36,8 @@ function Trends({ running }: { running: number }) {
       <section class="tiles" aria-label="History">
         {trend("Instances", `${href("instances")}?projects=all`, (p) => p.instances)}
         {trend("Operations running", href("operations"), (p) => p.operations)}
-        {trend("Memory claimed", href("capacity"), (p) => shareOf(p.memory_claimed_mib, p.memory_mib), percent)}
-        {trend("Hosts up", `${href("capacity")}?by=state`, (p) => p.hosts_up)}
+        {trend("Memory claimed", href("hosts"), (p) => shareOf(p.memory_claimed_mib, p.memory_mib), percent)}
+        {trend("Hosts up", `${href("hosts")}?by=state`, (p) => p.hosts_up)}
       </section>
     </>
   );
@@ -71,7 +71,7 @@ function StillFits() {
             <ul class="feed fits">
               {byFlavor(flavors).map(({ flavor_id, flavor, count: n, limit, partial }) => (
                 <li key={flavor_id}>
-                  <a href={`${href("capacity")}?room=${encodeURIComponent(flavor)}`}>{flavor}</a>{" "}
+                  <a href={`${href("hosts")}?room=${encodeURIComponent(flavor)}`}>{flavor}</a>{" "}
                   <span class="muted">{limit && `limited by ${limitNames[limit] ?? limit}`}</span>{" "}
                   {n > 0 || partial ? (
                     <strong>{`${partial ? "≥ " : ""}${count(n)} more`}</strong>
@@ -89,7 +89,7 @@ function StillFits() {
 }
 
 const Claimed = () => (
-  <Card title="Capacity" tools={<a href={href("capacity")}>Map of hosts</a>}>
+  <Card title="Capacity" tools={<a href={href("hosts")}>Map of hosts</a>}>
     <Await data={hostsUp()}>{(up) => <Claims of={sumOf(up)} />}</Await>
   </Card>
 );
@@ -98,7 +98,7 @@ export function CloudOverview() {
   const running = useRunning();
   return (
     <>
-      <Health />
+      <CloudHealth />
       <Trends running={running.data?.length ?? 0} />
       <div class="columns even">
         <Claimed />

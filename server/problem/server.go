@@ -1,0 +1,95 @@
+package problem
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// maxRegionLag is how long a region may lack the newest identities.
+const maxRegionLag = 10 * time.Minute
+
+var listPeers = command("operator raft list-peers")
+
+// ofServers asks each server, because only that knows its health, duties and certificates.
+func (f *Finder) ofServers(ctx context.Context) (all []problem, _ time.Duration, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for _, p := range f.core.Survey(ctx) {
+		if p.Answer == nil {
+			name := f.nameOf(p.Peer)
+			all = append(all, problem{key: key{serverDown, "", name}, next: listPeers,
+				what: "Server " + name + " does not answer"})
+			continue
+		}
+		all = append(all, f.ofServer(p.Answer)...)
+	}
+	return all, 0, nil
+}
+
+// nameOf returns the name that gossip has for a server, or else its address.
+func (f *Finder) nameOf(p nomadlike.Peer) string {
+	for _, m := range f.core.Members() {
+		if m.Tags["id"] == string(p.ID) {
+			return m.Name
+		}
+	}
+	return p.Addr
+}
+
+func (f *Finder) ofServer(s *structs.ServerIdentity) (all []problem) {
+	name := cmp.Or(s.Name, s.Addr)
+	if s.Problem != "" {
+		all = append(all, problem{key: key{serverUnhealthy, "", name}, next: listPeers,
+			what: because("Server "+name+" cannot work", s.Problem)})
+	}
+	for _, d := range s.FailingDuties {
+		all = append(all, problem{key: key{dutyFailing, "", name + "/" + d.Name}, next: command("monitor"),
+			what: because("Duty "+d.Name+" fails on server "+name, d.Error)})
+	}
+	for _, c := range s.Expiring {
+		role, agent := "server", name
+		next := command("server members")
+		if c.Host != "" {
+			if instances.HostByName(f.core.Stale(), c.Host) == nil { // its last report outlasts a deleted host
+				continue
+			}
+			role, agent = "host", c.Host
+			next = command("host status", c.Host)
+		}
+		verb := "expires"
+		if c.Expires <= now() {
+			verb = "has expired"
+		}
+		what := fmt.Sprintf("The %s certificate of %s %s %s at %s", c.Use, role, agent, verb,
+			c.Expires.Time().UTC().Format(time.RFC3339))
+		all = append(all, problem{key: key{certificateExpires, "", agent + "/" + c.Use}, since: c.Since, next: next,
+			what: because(what, c.File)})
+	}
+	return all
+}
+
+func (f *Finder) ofRegions(ctx context.Context) (all []problem, _ time.Duration, _ error) {
+	own := f.core.Cluster().Region
+	for _, r := range f.opts.Regions(ctx) {
+		p := problem{key: key{subject: r.Name}, next: command("region list")}
+		switch {
+		case r.Err != nil && r.Name != own: // ofServers reports the own region
+			p.kind, p.what = regionDown, "Region "+r.Name+" does not answer"
+		case r.Hold != "":
+			p.kind, p.what = regionHeld, because("Region "+r.Name+" copies no identities", r.Hold)
+		case r.Lag > maxRegionLag:
+			p.kind, p.what = regionBehind, "Region "+r.Name+" may lack changes of users and projects"
+			p.since = now().Add(-r.Lag)
+		default:
+			continue
+		}
+		all = append(all, p)
+	}
+	return all, 0, nil
+}

@@ -1,0 +1,90 @@
+package problem
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// minFreePercent is the least part of a store with volumes that must be free.
+const minFreePercent = 5
+
+func ofVolumes(rd state.Reader, _ structs.Time) (all []problem) {
+	for _, v := range volumes.Unhealthy(rd) {
+		id := string(v.ID)
+		name := "Volume " + cmp.Or(*cmp.Or(v.Name, &id), id)
+		p := problem{key: key{project: v.ProjectID, subject: id}, next: command("volume status", id)}
+		switch v.Health(rd) {
+		case volumes.Lost:
+			p.kind, p.what = volumeLost, name+" is lost: no host that is up has its data"
+		case volumes.InDoubt:
+			p.kind, p.what = volumeLost, name+" is in doubt: its copies are not verified since a restore"
+		case volumes.Degraded:
+			p.kind, p.what = volumeDegraded, name+" is degraded: a copy is stale, or on a host that is down"
+		default:
+			continue
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+func ofStores(rd state.Reader, _ structs.Time) (all []problem) {
+	next := command("volume stores")
+	for s := range volumes.Stores(rd) {
+		reason := s.Problem
+		if s.Missing {
+			reason = "its host does not report it"
+		}
+		withItsHost := s.DownAt != 0 && !s.Missing // ofHosts reports that
+		retired := (s.Disabled || s.Missing) && s.Volumes == 0
+		if reason != "" && !withItsHost && !retired {
+			all = append(all, problem{key: key{storeDown, "", storeName(s)}, since: s.DownAt, next: next,
+				what: because("Volume store "+storeName(s)+" does not work", reason)})
+		}
+	}
+	for s := range volumes.Pools(rd) {
+		if s.Volumes > 0 && s.DownAt == 0 && 100*s.FreeGiB < minFreePercent*s.TotalGiB {
+			all = append(all, problem{key: key{storeFull, "", storeName(s)}, next: next,
+				what: fmt.Sprintf("Volume store %s has %d of %d GiB free", storeName(s), s.FreeGiB, s.TotalGiB)})
+		}
+	}
+	return all
+}
+
+// storeName returns the name that the Block Storage API has for a store.
+func storeName(s *volumes.Store) string { return s.Host + "@" + s.Name }
+
+func (f *Finder) ofObjects(ctx context.Context) (all []problem, work time.Duration, _ error) {
+	if !hasBuckets(f.core.Stale()) {
+		return nil, 0, nil
+	}
+	began := time.Now()
+	lost, err := f.opts.LostObjects(ctx)
+	if err != nil || len(lost) == 0 {
+		return nil, 0, err
+	}
+	// The problem names no key, because the access list of a bucket can hide those from readers of its project.
+	buckets := map[key]int{}
+	for _, o := range lost {
+		buckets[key{objectsLost, o.Bucket.ProjectID, o.Bucket.Name}]++
+	}
+	for k, n := range buckets {
+		all = append(all, problem{key: k, next: command("operator lost-objects"),
+			what: fmt.Sprintf("No server has the data of %s in bucket %s", counted(n, "object"), k.subject)})
+	}
+	return all, time.Since(began), nil
+}
+
+func hasBuckets(rd state.Reader) bool {
+	for range objects.Buckets(rd) {
+		return true
+	}
+	return false
+}

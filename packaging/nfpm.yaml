@@ -22,6 +22,7 @@ contents:
   - {src: systemd/kilonova.service, dst: /usr/lib/systemd/system/kilonova.service}
   - {src: systemd/server.conf, dst: /usr/share/kilonova/server.conf}
   - {src: prometheus/alerts.yml, dst: /usr/share/kilonova/alerts.yml}
+  - {src: grafana/dashboard.json, dst: /usr/share/kilonova/grafana-dashboard.json}
   - {src: systemd/sysusers.conf, dst: /usr/lib/sysusers.d/kilonova.conf}
   - {src: systemd/modules.conf, dst: /usr/lib/modules-load.d/kilonova.conf}
   - {src: systemd/kilonova.link, dst: /usr/lib/systemd/network/70-kilonova.link}

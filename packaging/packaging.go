@@ -11,7 +11,7 @@ import (
 
 // Sources has the files of this directory.
 //
-//go:embed nfpm.yaml kilonova.hcl apparmor completions firewalld prometheus selinux systemd ufw
+//go:embed nfpm.yaml kilonova.hcl apparmor completions firewalld grafana prometheus selinux systemd ufw
 var Sources embed.FS
 
 // PostInstall is the shell script that puts the files into effect. It restarts a running agent.

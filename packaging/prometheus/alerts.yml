@@ -1,143 +1,142 @@
-# Alert rules for Prometheus. Give each cluster a scrape job of its own, whose name begins with "kilonova".
+# Alert rules for Prometheus. Give each cluster scrape jobs of its own, whose names begin with "kilonova".
 groups:
-  - name: kilonova
+  # One alert for each problem of `kilonova status`, with the labels kind, subject and project_id.
+  - name: kilonova-problems
     rules:
-      - alert: KilonovaServerDown
-        expr: up{job=~"kilonova.*"} == 0
+      - alert: KilonovaCriticalProblem
+        expr: group without (instance) (kilonova_problem_since_timestamp_seconds{severity="critical"})
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Server {{ $labels.instance }} does not answer.
+          summary: Problem {{ $labels.kind }} with {{ $labels.subject }}. See kilonova status.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/problems.md#{{ $labels.kind }}
+      - alert: KilonovaProblem
+        expr: group without (instance) (kilonova_problem_since_timestamp_seconds{severity="warning"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Problem {{ $labels.kind }} with {{ $labels.subject }}. See kilonova status.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/problems.md#{{ $labels.kind }}
+  # What no server can report, and what only shows over time.
+  - name: kilonova-servers
+    rules:
+      - alert: KilonovaServerDown
+        expr: up{job=~"kilonova.*", host=""} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Server {{ $labels.instance }} does not answer Prometheus.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaserverdown
       - alert: KilonovaNoLeader
         expr: sum without (instance) (kilonova_server_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: The cluster has no leader.
-      - alert: KilonovaServerUnhealthy
-        expr: kilonova_server_healthy == 0
-        for: 2m
-        labels: {severity: critical}
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/problems.md#server-down
+      - alert: KilonovaElections
+        expr: max without (instance) (changes(kilonova_raft_term[30m])) > 5
+        labels: {severity: warning}
         annotations:
-          summary: Server {{ $labels.instance }} cannot work. See kilonova operator raft list-peers.
+          summary: The servers keep electing new leaders.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaelections
+      - alert: KilonovaServerBehind
+        expr: kilonova_raft_commit_index - kilonova_raft_applied_index > 1000 or kilonova_raft_last_contact_seconds > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Server {{ $labels.instance }} does not keep up with the leader.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaserverbehind
+      - alert: KilonovaClockOffset
+        expr: abs(kilonova_server_clock_offset_seconds) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of server {{ $labels.instance }} differs from the others.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaclockoffset
       - alert: KilonovaLeasesNotRenewed
         expr: kilonova_leases_awaited > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: Hosts have not reached the new leader.
-      - alert: KilonovaHostDown
-        expr: max without (instance) (kilonova_hosts{status="down"}) > 0
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaleasesnotrenewed
+      - alert: KilonovaSchedulingSlow
+        expr: kilonova_broker_oldest_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Hosts are down. See kilonova host status.
-      - alert: KilonovaDutyFailing
-        expr: kilonova_duty_failing > 0 or increase(kilonova_duty_failures_total[5m]) > 0
-        for: 10m
+          summary: Instances wait more than a minute for a host.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaschedulingslow
+      - alert: KilonovaDutyFlapping
+        expr: increase(kilonova_duty_failures_total[5m]) > 0 unless min_over_time(kilonova_duty_failing[5m]) > 0
+        for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Duty {{ $labels.duty }} fails on {{ $labels.instance }}. See its log.
+          summary: Duty {{ $labels.duty }} fails again and again on {{ $labels.instance }}. See its log.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/problems.md#duty-failing
       - alert: KilonovaDutyPanicked
         expr: increase(kilonova_duty_panics_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: Duty {{ $labels.duty }} has panicked on {{ $labels.instance }}. Report the trace in its log.
-      - alert: KilonovaSlotsStuck
-        expr: max without (instance) (kilonova_job_slots{state=~"blocked|held|lost"}) > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: Job {{ $labels.name }} of project {{ $labels.project }} has {{ $labels.state }} slots.
-      - alert: KilonovaJobDegraded
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/troubleshooting.md#report-a-bug
+      - alert: KilonovaRequestsFail
         expr: >-
-          max without (instance, state) (kilonova_job_slots{state="available"})
-          < max without (instance) (kilonova_job_slots_wanted)
-        for: 30m
+          sum by (job) (rate(kilonova_http_requests_total{status=~"5..", route!~".*/(health|metrics.*)"}[5m]))
+          > 0.05 * sum by (job) (rate(kilonova_http_requests_total{route!~".*/(health|metrics.*)"}[5m]))
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Job {{ $labels.name }} of project {{ $labels.project }} has too few available slots.
-      - alert: KilonovaDeploymentFailed
-        expr: max without (instance) (kilonova_job_deployment{status=~"failed|reverted"})
+          summary: More than 5 % of the requests to the APIs fail.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovarequestsfail
+      - alert: KilonovaConnectionsRefused
+        expr: increase(kilonova_http_connections_refused_total[5m]) > 0
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Job {{ $labels.name }} of project {{ $labels.project }} has a failed deployment.
-      - alert: KilonovaRolloutFailed
-        expr: max without (instance) (kilonova_job_rollout{status="failed"})
+          summary: Server {{ $labels.instance }} refuses connections at a limit.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/api-security.md#limits
+      - alert: KilonovaAuditRecordsLost
+        expr: increase(kilonova_audit_records_lost_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Job {{ $labels.name }} of project {{ $labels.project }} has a failed rollout.
-      - alert: KilonovaDrainIncomplete
-        expr: max without (instance) (kilonova_drain{status="incomplete"})
+          summary: Server {{ $labels.instance }} has lost records of the audit log.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovaauditrecordslost
+      - alert: KilonovaFollowGivenUp
+        expr: increase(kilonova_volume_follows_given_up_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The drain of {{ $labels.host }} has left instances or volumes there.
-      - alert: KilonovaDrainSlow
-        expr: max without (instance) (kilonova_drain{status="running"})
-        for: 2h
-        labels: {severity: warning}
-        annotations:
-          summary: The drain of {{ $labels.host }} does not end.
-      - alert: KilonovaRebalancerStopped
-        expr: max without (instance) (kilonova_rebalance_stopped) == 1
-        labels: {severity: warning}
-        annotations:
-          summary: Failed moves have stopped the rebalancer in zone {{ $labels.zone }}.
-      - alert: KilonovaRegionDown
-        expr: max without (instance) (kilonova_region_up) == 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: Region {{ $labels.region }} does not answer.
-      - alert: KilonovaRegionHeld
-        expr: max without (instance) (kilonova_region_held) == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: This region copies no identities until `kilonova region promote` or `kilonova region follow`.
-      - alert: KilonovaIdentitiesOld
-        expr: min without (instance) (kilonova_region_identities_age_seconds) > 600
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: This region does not follow the users and projects of the authoritative one.
+          summary: The data of a volume has not reached the host of its guest.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovafollowgivenup
       - alert: KilonovaBackupOld
         expr: time() - max without (instance) (kilonova_backup_timestamp_seconds) > 26 * 3600
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: The state has not been saved for more than a day.
-      - alert: KilonovaInstanceBackupsOverdue
-        expr: max without (instance) (kilonova_backup_overdue_instances) > 0
-        for: 1h
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovabackupold
+  # These need the discovery of hosts.
+  - name: kilonova-hosts
+    rules:
+      - alert: KilonovaHostCPUFull
+        expr: rate(kilonova_host_cpu_seconds_total[5m]) / kilonova_host_cpus > 0.9
+        for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Instances lack a current backup of their policy.
-      - alert: KilonovaInstanceBackupsDamaged
-        expr: max without (instance) (kilonova_backups_faulty{status!="failed"}) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: Backups of instances cannot be restored.
-      - alert: KilonovaObjectsLost
-        expr: max without (instance) (kilonova_objects_lost) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: Objects have no data. See kilonova operator lost-objects.
-      - alert: KilonovaVolumesLost
-        expr: max without (instance) (kilonova_volumes{health="lost"}) > 0
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: Volumes have no usable copy.
-      - alert: KilonovaVolumeStoreDown
-        expr: max without (instance) (kilonova_volume_store_up) == 0
-        for: 5m
+          summary: Host {{ $labels.host }} uses more than 90 % of its CPUs.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovahostcpufull
+      - alert: KilonovaHostMemoryFull
+        expr: kilonova_host_memory_used_bytes / kilonova_host_memory_bytes > 0.95
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Volume store {{ $labels.store }} on {{ $labels.host }} is down.
-      - alert: KilonovaCertificateExpires
-        expr: kilonova_certificate_expiry_timestamp_seconds - time() < 30 * 86400
-        for: 1h
+          summary: Host {{ $labels.host }} uses more than 95 % of its memory.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/monitoring.md#kilonovahostmemoryfull
+      - alert: KilonovaHostSamplerFails
+        expr: kilonova_host_sampler_ok == 0
+        for: 15m
         labels: {severity: warning}
         annotations:
-          summary: A certificate ({{ $labels.certificate }}) expires within 30 days.
+          summary: Host {{ $labels.host }} cannot measure or save its usage.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/usage.md#missing-values

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -16,12 +17,17 @@ const lastKey = "last"
 
 var savedTable = state.NewTable("state_backups", func(*Saved) []string { return []string{lastKey} })
 
-// Last returns the time of the last backup, or 0.
-func Last(r state.Reader) structs.Time {
+// Last returns when the state was last saved, to a file or with a backup of the cloud, or 0.
+func Last(r state.Reader) (at structs.Time) {
 	if s := savedTable.Get(r, lastKey); s != nil {
-		return s.At
+		at = s.At
 	}
-	return 0
+	for b := range OfSource(r, settings.GetClusterSettings(r).ClusterID) {
+		if b.Status == Available {
+			at = max(at, b.CreatedAt)
+		}
+	}
+	return at
 }
 
 // Record replaces the record of the last backup.

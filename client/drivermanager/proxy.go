@@ -335,6 +335,11 @@ func (d *Driver) ProbeGuestAgent(ctx context.Context, id string) (*driver.GuestA
 	return ask(ctx, d, func(c *driver.Client) (*driver.GuestAgent, error) { return c.ProbeGuestAgent(ctx, id) })
 }
 
+// ReadCounters implements driver.CounterReader.
+func (d *Driver) ReadCounters(ctx context.Context) ([]driver.GuestCounters, error) {
+	return ask(ctx, d, func(c *driver.Client) ([]driver.GuestCounters, error) { return c.ReadCounters(ctx) })
+}
+
 // Diagnostics implements driver.Driver.
 func (d *Driver) Diagnostics(ctx context.Context, ref *driver.InstanceRef) (*driver.Diagnostics, error) {
 	return ask(ctx, d, func(c *driver.Client) (*driver.Diagnostics, error) { return c.Diagnostics(ctx, ref) })

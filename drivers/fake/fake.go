@@ -152,7 +152,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		Version:      version,
 		ImageFormats: config.ImageFormats,
 		Methods: append(driver.OptionalMethods(), driver.MethodUpdateInterface, driver.MethodResetLinks,
-			driver.MethodProbeGuestAgent, driver.MethodOpenDisks),
+			driver.MethodProbeGuestAgent, driver.MethodOpenDisks, driver.MethodReadCounters),
 		InterfaceKinds:      config.InterfaceKinds,
 		VolumeKinds:         config.VolumeKinds,
 		MigrationNeedsImage: config.MigrationNeedsImage,

@@ -3,6 +3,8 @@ package fake
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"math"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/consolelog"
@@ -53,6 +55,38 @@ func (d *Driver) Diagnostics(ctx context.Context, ref *driver.InstanceRef) (out 
 		return nil
 	})
 	return out, err
+}
+
+// ReadCounters implements driver.CounterReader. The load of each guest swings around a mean that follows from
+// its id, between 5 and 55 % of its processors.
+func (d *Driver) ReadCounters(ctx context.Context) (out []driver.GuestCounters, err error) {
+	err = d.do(ctx, "read_counters", "", func() error {
+		for _, g := range d.guests {
+			if g.State == stateDefined && !g.off() {
+				out = append(out, g.counters(d.now()))
+			}
+		}
+		return nil
+	})
+	return out, err
+}
+
+func (g *guest) counters(now time.Time) driver.GuestCounters {
+	started := time.Unix(0, g.StartedAt)
+	uptime := now.Sub(started).Seconds()
+	mean := float64(5+crc32.ChecksumIEEE([]byte(g.ID))%51) / 100
+	busy := mean * (uptime + 30*math.Sin(uptime/60)) // in seconds; it never falls
+	device := func(name string, reads, writes, size float64) driver.DeviceCounters {
+		return driver.DeviceCounters{Device: name, Reads: int64(busy * reads), ReadBytes: int64(busy * reads * size),
+			Writes: int64(busy * writes), WriteBytes: int64(busy * writes * size)}
+	}
+	c := driver.GuestCounters{InstanceID: g.ID, StartedAt: started, MemoryBytes: g.MemoryMiB << 20 / 2,
+		CPUTime: time.Duration(busy * float64(g.VCPUs) * float64(time.Second)),
+		Disks:   []driver.DeviceCounters{device("vda", 40, 100, 16384)}}
+	for _, nic := range g.Interfaces {
+		c.NICs = append(c.NICs, device(nic.MAC, 200, 600, 1000))
+	}
+	return c
 }
 
 // VolumeUsage implements driver.Driver: zeros for every attached volume.

@@ -32,7 +32,8 @@ type rule struct {
 var methods = func() map[string]bool {
 	t := reflect.TypeFor[driver.Driver]()
 	m := map[string]bool{snake(driver.MethodUpdateInterface): true, snake(driver.MethodResetLinks): true,
-		snake(driver.MethodProbeGuestAgent): true, snake(driver.MethodOpenDisks): true}
+		snake(driver.MethodProbeGuestAgent): true, snake(driver.MethodOpenDisks): true,
+		snake(driver.MethodReadCounters): true}
 	for i := range t.NumMethod() {
 		m[snake(t.Method(i).Name)] = true
 	}

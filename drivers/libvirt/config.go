@@ -62,6 +62,9 @@ type Config struct {
 	DiskCache string `json:"disk_cache"`
 	// ConsoleLogKiB bounds each guest's console log on disk, in KiB. Default: 4096.
 	ConsoleLogKiB int `json:"console_log_kib"`
+	// GuestsPerSample is how many guests ReadCounters asks for memory, disks and interfaces. Default: 16, and fewer on
+	// a host with many guests.
+	GuestsPerSample int `json:"guests_per_sample"`
 	// MaxProcesses limits the processes and threads of each container. Default: 4096.
 	MaxProcesses int `json:"max_processes"`
 	// SoftRebootTimeout is how long a soft reboot waits, when the call does not say, until it turns
@@ -217,6 +220,9 @@ func (c *Config) check() error {
 	}
 	if c.MaxProcesses != 0 && (!c.containers() || c.MaxProcesses < 16 || c.MaxProcesses > 1<<22) {
 		return invalid("invalid max_processes %d (want 16 to 4194304, and virt_type lxc)", c.MaxProcesses)
+	}
+	if c.GuestsPerSample < 0 || c.GuestsPerSample > 200 {
+		return invalid("invalid guests_per_sample %d (want 1 to 200)", c.GuestsPerSample)
 	}
 	if c.ConsoleLogKiB < 64 {
 		return invalid("console_log_kib %d is too small; 64 or more", c.ConsoleLogKiB)

@@ -116,7 +116,7 @@ var optional = []string{
 
 // optionalInterfaces are the methods of the optional interfaces that this driver has.
 var optionalInterfaces = []string{driver.MethodResetLinks, driver.MethodProbeGuestAgent, driver.MethodOpenDisks,
-	driver.MethodSetVolumePath}
+	driver.MethodSetVolumePath, driver.MethodReadCounters}
 
 // Capabilities says what the driver can do on any host with its virt_type; what depends on the host is
 // in the fingerprint.

@@ -381,7 +381,7 @@ func TestConfigDriveNetworkAndExtraDisks(t *testing.T) {
 	spec.EphemeralGiB, spec.SwapMiB, spec.VCPUs = 1, 16, 2
 	spec.ConfigDrivePath = configDrive(t, b, spec.InstanceID)
 	spec.Interfaces = []driver.Interface{
-		{ID: "port", MAC: "fa:16:3e:00:00:01", Tap: &driver.TapInterface{Device: makeTap(t)}, MTU: 1400}}
+		{ID: "port", MAC: "fa:16:3e:00:00:01", Tap: &driver.TapInterface{Device: makeTap(t, "")}, MTU: 1400}}
 	t.Cleanup(func() {
 		must(t, d.Destroy(context.Background(), &driver.DestroyRequest{
 			InstanceRef: operation(spec, "end"), DestroyDisks: true}))
@@ -449,9 +449,9 @@ func configDrive(t *testing.T, b *testBed, id string) string {
 }
 
 // makeTap makes a tap device, as the agent would.
-func makeTap(t *testing.T) string {
+func makeTap(t testing.TB, suffix string) string {
 	t.Helper()
-	name := "klvtap" + strconv.Itoa(os.Getpid()%10000)
+	name := "klvtap" + strconv.Itoa(os.Getpid()%10000) + suffix
 	for _, command := range [][]string{{"tuntap", "add", name, "mode", "tap"},
 		{"link", "set", name, "mtu", "1400", "up"}} {
 		if output, err := exec.Command("ip", command...).CombinedOutput(); err != nil {

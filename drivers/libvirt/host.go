@@ -38,6 +38,7 @@ type host struct {
 	link   *link // for calls that are done at once
 	slow   *link // for those that are not
 	agents *link // for those that wait for a guest agent
+	meter  *link // for ReadCounters
 	fences *fencing.Records
 	known  *knownGuests
 
@@ -53,6 +54,7 @@ type host struct {
 	pathLocks   pathLocks
 	attached    attachments
 	opened      openDisks
+	turns       turns
 	scratchLeft atomic.Bool // see sweepScratch
 
 	events       *hub.Hub[*driver.Event]
@@ -91,6 +93,7 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
 		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1), arch: runtime.GOARCH,
 		attached: attachments{byID: map[string]*container.Attachment{}}, spaceOf: diskspace.Of,
+		meter: newMeterLink(cfg),
 	}
 }
 
@@ -169,6 +172,7 @@ func (h *host) stop() {
 	h.link.close()
 	h.slow.close()
 	h.agents.close()
+	h.meter.close()
 	h.wait.Wait()
 }
 

@@ -29,7 +29,8 @@ const kindContainer = "container"
 const attachEvery = time.Second
 
 // containerMethods are those of optional that work for containers.
-var containerMethods = []string{"ConsoleEndpoint", "Pause", "Rebuild", "Redefine", "SetLease", "Unpause"}
+var containerMethods = []string{"ConsoleEndpoint", "Pause", "Rebuild", "Redefine", "SetLease", "Unpause",
+	driver.MethodReadCounters}
 
 func (c *Config) containers() bool { return c.VirtType == VirtLXC }
 

@@ -1,6 +1,8 @@
 package conformance
 
 import (
+	"slices"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -57,4 +59,25 @@ func checkDiagnostics(s *session) {
 		_, err = s.d.ProbeGuestAgent(s.call(), id())
 		require.ErrorIs(s, err, driver.ErrNotFound, "the agent of a missing guest")
 	}
+}
+
+func checkCounters(s *session) {
+	if !s.has(driver.MethodReadCounters) {
+		return
+	}
+	spec := s.create(true)
+	read := func() []driver.GuestCounters {
+		all, err := s.d.ReadCounters(s.call())
+		require.NoError(s, err)
+		return slices.DeleteFunc(all, func(g driver.GuestCounters) bool { return g.InstanceID != spec.InstanceID })
+	}
+	first := read()
+	require.Len(s, first, 1, "the counters of a running guest")
+	second := read()
+	require.Len(s, second, 1, "the counters of a running guest")
+	require.GreaterOrEqual(s, second[0].CPUTime, first[0].CPUTime, "CPUTime is a counter")
+	require.Equal(s, first[0].StartedAt, second[0].StartedAt, "StartedAt changes only with a start")
+	require.LessOrEqual(s, second[0].MemoryBytes, spec.MemoryMiB<<20, "a guest uses no more memory than it has")
+	require.NoError(s, s.d.Stop(s.call(), stopReq(again(spec), 0)))
+	require.Empty(s, read(), "the counters of a stopped guest")
 }

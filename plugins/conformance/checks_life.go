@@ -106,7 +106,8 @@ func checkMissing(s *session) {
 
 func namesGuest(method string) bool {
 	switch method {
-	case "VolumeConnector", "VolumeUsage", "HostStats", "BackingFiles", "HostPower", "HostMaintenance", "SetLease":
+	case "VolumeConnector", "VolumeUsage", "HostStats", "BackingFiles", "HostPower", "HostMaintenance", "SetLease",
+		driver.MethodReadCounters:
 		return false
 	}
 	return true

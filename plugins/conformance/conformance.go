@@ -134,6 +134,8 @@ const (
 	Endpoint Part = "endpoint"
 	// Diagnostics of a running guest.
 	Diagnostics Part = "diagnostics"
+	// Counters of all guests, for a driver.CounterReader.
+	Counters Part = "counters"
 	// Lease: when the host's lease ends, the guests that it names are stopped and the others run
 	// on. Needs SetLease in Capabilities.
 	Lease Part = "lease"
@@ -179,6 +181,7 @@ var checks = []struct {
 	{LiveMigration, checkLiveMigration},
 	{Endpoint, checkEndpoint},
 	{Diagnostics, checkDiagnostics},
+	{Counters, checkCounters},
 	{Lease, checkLease},
 	{Devices, checkDevices},
 	{Volumes, checkVolumes},

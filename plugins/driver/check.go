@@ -54,6 +54,9 @@ func (c *Capabilities) checkMethods(d Driver) error {
 	if _, ok := d.(GuestAgentProber); ok {
 		known = append(known, MethodProbeGuestAgent)
 	}
+	if _, ok := d.(CounterReader); ok {
+		known = append(known, MethodReadCounters)
+	}
 	if _, ok := d.(DiskOpener); ok {
 		known = append(known, MethodOpenDisks)
 	}

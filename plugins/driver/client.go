@@ -17,6 +17,7 @@ var (
 	_ InterfaceUpdater = (*Client)(nil)
 	_ LinkResetter     = (*Client)(nil)
 	_ GuestAgentProber = (*Client)(nil)
+	_ CounterReader    = (*Client)(nil)
 	_ VolumeBorrower   = (*Client)(nil)
 	_ DiskOpener       = (*Client)(nil)
 

@@ -295,6 +295,10 @@ func (e *echo) ConsoleEndpoint(_ context.Context, req *ConsoleEndpointRequest) (
 	return filled[*ConsoleEndpoint](), nil
 }
 
+func (e *echo) ReadCounters(context.Context) ([]GuestCounters, error) {
+	return filled[[]GuestCounters](), nil
+}
+
 func (e *echo) ProbeGuestAgent(context.Context, string) (*GuestAgent, error) {
 	return filled[*GuestAgent](), nil
 }

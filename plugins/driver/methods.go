@@ -14,6 +14,9 @@ const MethodResetLinks = "ResetLinks"
 // MethodProbeGuestAgent is the name that a GuestAgentProber adds to Capabilities.Methods.
 const MethodProbeGuestAgent = "ProbeGuestAgent"
 
+// MethodReadCounters is the name that a CounterReader adds to Capabilities.Methods.
+const MethodReadCounters = "ReadCounters"
+
 // MethodOpenDisks is the name that a DiskOpener adds to Capabilities.Methods.
 const MethodOpenDisks = "OpenDisks"
 

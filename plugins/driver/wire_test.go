@@ -130,6 +130,15 @@ func TestProbeGuestAgent(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotSupported)
 }
 
+func TestReadCounters(t *testing.T) {
+	t.Parallel()
+	got, err := connect(t, &echo{}).ReadCounters(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, filled[[]GuestCounters](), got)
+	_, err = connect(t, struct{ Driver }{&echo{}}).ReadCounters(t.Context())
+	require.ErrorIs(t, err, ErrNotSupported)
+}
+
 func TestResetLinks(t *testing.T) {
 	t.Parallel()
 	reset := func(d Driver) error {

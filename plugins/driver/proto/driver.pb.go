@@ -6412,6 +6412,218 @@ func (x *VolumeLayer) GetFormat() string {
 	return ""
 }
 
+type Counters struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Guests        []*GuestCounters       `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Counters) Reset() {
+	*x = Counters{}
+	mi := &file_proto_driver_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Counters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Counters) ProtoMessage() {}
+
+func (x *Counters) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Counters.ProtoReflect.Descriptor instead.
+func (*Counters) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *Counters) GetGuests() []*GuestCounters {
+	if x != nil {
+		return x.Guests
+	}
+	return nil
+}
+
+type GuestCounters struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	InstanceId    string                 `protobuf:"bytes,1,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
+	StartedAt     int64                  `protobuf:"varint,2,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	CpuTime       int64                  `protobuf:"varint,3,opt,name=cpu_time,json=cpuTime,proto3" json:"cpu_time,omitempty"`
+	MemoryBytes   int64                  `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Disks         []*DeviceCounters      `protobuf:"bytes,5,rep,name=disks,proto3" json:"disks,omitempty"`
+	Nics          []*DeviceCounters      `protobuf:"bytes,6,rep,name=nics,proto3" json:"nics,omitempty"`
+	Deferred      bool                   `protobuf:"varint,7,opt,name=deferred,proto3" json:"deferred,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GuestCounters) Reset() {
+	*x = GuestCounters{}
+	mi := &file_proto_driver_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GuestCounters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GuestCounters) ProtoMessage() {}
+
+func (x *GuestCounters) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GuestCounters.ProtoReflect.Descriptor instead.
+func (*GuestCounters) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *GuestCounters) GetInstanceId() string {
+	if x != nil {
+		return x.InstanceId
+	}
+	return ""
+}
+
+func (x *GuestCounters) GetStartedAt() int64 {
+	if x != nil {
+		return x.StartedAt
+	}
+	return 0
+}
+
+func (x *GuestCounters) GetCpuTime() int64 {
+	if x != nil {
+		return x.CpuTime
+	}
+	return 0
+}
+
+func (x *GuestCounters) GetMemoryBytes() int64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *GuestCounters) GetDisks() []*DeviceCounters {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+func (x *GuestCounters) GetNics() []*DeviceCounters {
+	if x != nil {
+		return x.Nics
+	}
+	return nil
+}
+
+func (x *GuestCounters) GetDeferred() bool {
+	if x != nil {
+		return x.Deferred
+	}
+	return false
+}
+
+type DeviceCounters struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Device        string                 `protobuf:"bytes,1,opt,name=device,proto3" json:"device,omitempty"`
+	ReadBytes     int64                  `protobuf:"varint,2,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	Reads         int64                  `protobuf:"varint,3,opt,name=reads,proto3" json:"reads,omitempty"`
+	WriteBytes    int64                  `protobuf:"varint,4,opt,name=write_bytes,json=writeBytes,proto3" json:"write_bytes,omitempty"`
+	Writes        int64                  `protobuf:"varint,5,opt,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeviceCounters) Reset() {
+	*x = DeviceCounters{}
+	mi := &file_proto_driver_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeviceCounters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeviceCounters) ProtoMessage() {}
+
+func (x *DeviceCounters) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeviceCounters.ProtoReflect.Descriptor instead.
+func (*DeviceCounters) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *DeviceCounters) GetDevice() string {
+	if x != nil {
+		return x.Device
+	}
+	return ""
+}
+
+func (x *DeviceCounters) GetReadBytes() int64 {
+	if x != nil {
+		return x.ReadBytes
+	}
+	return 0
+}
+
+func (x *DeviceCounters) GetReads() int64 {
+	if x != nil {
+		return x.Reads
+	}
+	return 0
+}
+
+func (x *DeviceCounters) GetWriteBytes() int64 {
+	if x != nil {
+		return x.WriteBytes
+	}
+	return 0
+}
+
+func (x *DeviceCounters) GetWrites() int64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
 var File_proto_driver_proto protoreflect.FileDescriptor
 
 const file_proto_driver_proto_rawDesc = "" +
@@ -6989,9 +7201,29 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\tdirect_io\x18\x05 \x01(\bR\bdirectIo\"9\n" +
 	"\vVolumeLayer\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
-	"\x06format\x18\x02 \x01(\tR\x06format2V\n" +
+	"\x06format\x18\x02 \x01(\tR\x06format\"E\n" +
+	"\bCounters\x129\n" +
+	"\x06guests\x18\x01 \x03(\v2!.kilonova.driver.v1.GuestCountersR\x06guests\"\x9b\x02\n" +
+	"\rGuestCounters\x12\x1f\n" +
+	"\vinstance_id\x18\x01 \x01(\tR\n" +
+	"instanceId\x12\x1d\n" +
+	"\n" +
+	"started_at\x18\x02 \x01(\x03R\tstartedAt\x12\x19\n" +
+	"\bcpu_time\x18\x03 \x01(\x03R\acpuTime\x12!\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x03R\vmemoryBytes\x128\n" +
+	"\x05disks\x18\x05 \x03(\v2\".kilonova.driver.v1.DeviceCountersR\x05disks\x126\n" +
+	"\x04nics\x18\x06 \x03(\v2\".kilonova.driver.v1.DeviceCountersR\x04nics\x12\x1a\n" +
+	"\bdeferred\x18\a \x01(\bR\bdeferred\"\x96\x01\n" +
+	"\x0eDeviceCounters\x12\x16\n" +
+	"\x06device\x18\x01 \x01(\tR\x06device\x12\x1d\n" +
+	"\n" +
+	"read_bytes\x18\x02 \x01(\x03R\treadBytes\x12\x14\n" +
+	"\x05reads\x18\x03 \x01(\x03R\x05reads\x12\x1f\n" +
+	"\vwrite_bytes\x18\x04 \x01(\x03R\n" +
+	"writeBytes\x12\x16\n" +
+	"\x06writes\x18\x05 \x01(\x03R\x06writes2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xd0'\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\x99(\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -7052,7 +7284,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\vImportDisks\x12\".kilonova.driver.v1.MigrateRequest\x1a\x19.kilonova.driver.v1.Empty\x12d\n" +
 	"\rConsoleOutput\x12(.kilonova.driver.v1.ConsoleOutputRequest\x1a).kilonova.driver.v1.ConsoleOutputResponse\x12j\n" +
 	"\x0fConsoleEndpoint\x12*.kilonova.driver.v1.ConsoleEndpointRequest\x1a+.kilonova.driver.v1.ConsoleEndpointResponse\x12W\n" +
-	"\vDiagnostics\x12\x1f.kilonova.driver.v1.InstanceRef\x1a'.kilonova.driver.v1.DiagnosticsResponse\x12J\n" +
+	"\vDiagnostics\x12\x1f.kilonova.driver.v1.InstanceRef\x1a'.kilonova.driver.v1.DiagnosticsResponse\x12G\n" +
+	"\fReadCounters\x12\x19.kilonova.driver.v1.Empty\x1a\x1c.kilonova.driver.v1.Counters\x12J\n" +
 	"\vVolumeUsage\x12\x19.kilonova.driver.v1.Empty\x1a .kilonova.driver.v1.VolumeUsages\x12M\n" +
 	"\tHostStats\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.HostStatsResponse\x12M\n" +
 	"\fBackingFiles\x12\x1e.kilonova.driver.v1.InstanceID\x1a\x1d.kilonova.driver.v1.FilePaths\x12L\n" +
@@ -7072,7 +7305,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -7162,17 +7395,20 @@ var file_proto_driver_proto_goTypes = []any{
 	(*Firmware)(nil),                // 85: kilonova.driver.v1.Firmware
 	(*VolumePathRequest)(nil),       // 86: kilonova.driver.v1.VolumePathRequest
 	(*VolumeLayer)(nil),             // 87: kilonova.driver.v1.VolumeLayer
-	nil,                             // 88: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 89: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 90: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 91: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 92: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 93: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*Counters)(nil),                // 88: kilonova.driver.v1.Counters
+	(*GuestCounters)(nil),           // 89: kilonova.driver.v1.GuestCounters
+	(*DeviceCounters)(nil),          // 90: kilonova.driver.v1.DeviceCounters
+	nil,                             // 91: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 92: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 93: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 94: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 95: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 96: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	88,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	91,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -7183,20 +7419,20 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	89,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	92,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	26,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	90,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	93,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
 	27,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
 	35,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	25,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	91,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	94,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
 	26,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
 	26,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
 	24,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
 	22,  // 24: kilonova.driver.v1.InstanceSpec.labels:type_name -> kilonova.driver.v1.InstanceLabels
 	23,  // 25: kilonova.driver.v1.InstanceLabels.fixed_ips:type_name -> kilonova.driver.v1.FixedIP
-	92,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	95,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
 	28,  // 27: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
 	29,  // 28: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
 	30,  // 29: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
@@ -7228,7 +7464,7 @@ var file_proto_driver_proto_depIdxs = []int32{
 	19,  // 55: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 56: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 57: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	93,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	96,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 	19,  // 59: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 60: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	27,  // 61: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
@@ -7245,139 +7481,144 @@ var file_proto_driver_proto_depIdxs = []int32{
 	84,  // 72: kilonova.driver.v1.OpenedDisks.disks:type_name -> kilonova.driver.v1.OpenedDisk
 	85,  // 73: kilonova.driver.v1.OpenedDisks.firmware:type_name -> kilonova.driver.v1.Firmware
 	87,  // 74: kilonova.driver.v1.VolumePathRequest.layers:type_name -> kilonova.driver.v1.VolumeLayer
-	0,   // 75: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 76: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 77: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 78: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 79: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	20,  // 80: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	49,  // 81: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 82: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	18,  // 83: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	20,  // 84: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 85: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 86: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 87: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 88: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
-	20,  // 89: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 90: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 91: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 92: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	50,  // 93: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	51,  // 94: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	19,  // 95: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 96: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 97: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 98: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 99: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	52,  // 100: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	19,  // 101: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 102: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	53,  // 103: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	53,  // 104: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	54,  // 105: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	55,  // 106: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	56,  // 107: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	57,  // 108: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	57,  // 109: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 110: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	59,  // 111: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	59,  // 112: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	81,  // 113: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
-	86,  // 114: kilonova.driver.v1.Driver.SetVolumePath:input_type -> kilonova.driver.v1.VolumePathRequest
-	60,  // 115: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	60,  // 116: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	60,  // 117: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	18,  // 118: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
-	18,  // 119: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
-	61,  // 120: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 121: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 122: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 123: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 124: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 125: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	61,  // 126: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 127: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 128: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 129: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	66,  // 130: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	68,  // 131: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 132: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 133: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 134: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 135: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	79,  // 136: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	80,  // 137: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	78,  // 138: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 139: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 140: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 141: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 142: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 143: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	47,  // 144: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 145: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	48,  // 146: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	47,  // 147: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	47,  // 148: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	47,  // 149: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 150: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 151: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 152: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 153: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 154: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 159: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 160: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 163: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 165: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 166: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	46,  // 167: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 168: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 169: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 170: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 171: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 172: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 173: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	58,  // 174: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 175: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 176: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	83,  // 177: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
-	0,   // 178: kilonova.driver.v1.Driver.SetVolumePath:output_type -> kilonova.driver.v1.Empty
-	46,  // 179: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 180: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 181: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 182: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
-	21,  // 183: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
-	62,  // 184: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	62,  // 185: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 186: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	63,  // 187: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 188: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 189: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 190: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 191: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	65,  // 192: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 193: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	67,  // 194: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	69,  // 195: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	70,  // 196: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	74,  // 197: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	77,  // 198: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	76,  // 199: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 200: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 201: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 202: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	139, // [139:203] is the sub-list for method output_type
-	75,  // [75:139] is the sub-list for method input_type
-	75,  // [75:75] is the sub-list for extension type_name
-	75,  // [75:75] is the sub-list for extension extendee
-	0,   // [0:75] is the sub-list for field type_name
+	89,  // 75: kilonova.driver.v1.Counters.guests:type_name -> kilonova.driver.v1.GuestCounters
+	90,  // 76: kilonova.driver.v1.GuestCounters.disks:type_name -> kilonova.driver.v1.DeviceCounters
+	90,  // 77: kilonova.driver.v1.GuestCounters.nics:type_name -> kilonova.driver.v1.DeviceCounters
+	0,   // 78: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 79: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 80: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 81: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 82: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	20,  // 83: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	49,  // 84: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 85: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	18,  // 86: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	20,  // 87: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 88: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 89: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 90: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 91: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	20,  // 92: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 93: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 94: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 95: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	50,  // 96: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	51,  // 97: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	19,  // 98: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 99: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 100: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 101: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 102: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	52,  // 103: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	19,  // 104: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 105: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	53,  // 106: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	53,  // 107: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	54,  // 108: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	55,  // 109: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	56,  // 110: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	57,  // 111: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	57,  // 112: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 113: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	59,  // 114: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	59,  // 115: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	81,  // 116: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
+	86,  // 117: kilonova.driver.v1.Driver.SetVolumePath:input_type -> kilonova.driver.v1.VolumePathRequest
+	60,  // 118: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	60,  // 119: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	60,  // 120: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	18,  // 121: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
+	18,  // 122: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
+	61,  // 123: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 124: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 125: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 126: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 127: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 128: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	61,  // 129: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 130: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 131: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	61,  // 132: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	66,  // 133: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	68,  // 134: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 135: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 136: kilonova.driver.v1.Driver.ReadCounters:input_type -> kilonova.driver.v1.Empty
+	0,   // 137: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 138: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 139: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	79,  // 140: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	80,  // 141: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	78,  // 142: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 143: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 144: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 145: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 146: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 147: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	47,  // 148: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 149: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	48,  // 150: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	47,  // 151: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	47,  // 152: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	47,  // 153: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 154: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 155: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 156: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 163: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 166: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 167: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 168: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 169: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 170: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	46,  // 171: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 172: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 173: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 174: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 175: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 176: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 177: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	58,  // 178: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 179: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 180: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	83,  // 181: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
+	0,   // 182: kilonova.driver.v1.Driver.SetVolumePath:output_type -> kilonova.driver.v1.Empty
+	46,  // 183: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 184: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 185: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 186: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
+	21,  // 187: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
+	62,  // 188: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	62,  // 189: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 190: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	63,  // 191: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 192: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 193: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 194: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 195: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	65,  // 196: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 197: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	67,  // 198: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	69,  // 199: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	70,  // 200: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	88,  // 201: kilonova.driver.v1.Driver.ReadCounters:output_type -> kilonova.driver.v1.Counters
+	74,  // 202: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	77,  // 203: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	76,  // 204: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 205: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 206: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 207: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	143, // [143:208] is the sub-list for method output_type
+	78,  // [78:143] is the sub-list for method input_type
+	78,  // [78:78] is the sub-list for extension type_name
+	78,  // [78:78] is the sub-list for extension extendee
+	0,   // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -7408,7 +7649,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   94,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -189,6 +189,7 @@ const (
 	Driver_ConsoleOutput_FullMethodName           = "/kilonova.driver.v1.Driver/ConsoleOutput"
 	Driver_ConsoleEndpoint_FullMethodName         = "/kilonova.driver.v1.Driver/ConsoleEndpoint"
 	Driver_Diagnostics_FullMethodName             = "/kilonova.driver.v1.Driver/Diagnostics"
+	Driver_ReadCounters_FullMethodName            = "/kilonova.driver.v1.Driver/ReadCounters"
 	Driver_VolumeUsage_FullMethodName             = "/kilonova.driver.v1.Driver/VolumeUsage"
 	Driver_HostStats_FullMethodName               = "/kilonova.driver.v1.Driver/HostStats"
 	Driver_BackingFiles_FullMethodName            = "/kilonova.driver.v1.Driver/BackingFiles"
@@ -260,6 +261,7 @@ type DriverClient interface {
 	ConsoleOutput(ctx context.Context, in *ConsoleOutputRequest, opts ...grpc.CallOption) (*ConsoleOutputResponse, error)
 	ConsoleEndpoint(ctx context.Context, in *ConsoleEndpointRequest, opts ...grpc.CallOption) (*ConsoleEndpointResponse, error)
 	Diagnostics(ctx context.Context, in *InstanceRef, opts ...grpc.CallOption) (*DiagnosticsResponse, error)
+	ReadCounters(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*Counters, error)
 	VolumeUsage(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*VolumeUsages, error)
 	HostStats(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*HostStatsResponse, error)
 	BackingFiles(ctx context.Context, in *InstanceID, opts ...grpc.CallOption) (*FilePaths, error)
@@ -876,6 +878,16 @@ func (c *driverClient) Diagnostics(ctx context.Context, in *InstanceRef, opts ..
 	return out, nil
 }
 
+func (c *driverClient) ReadCounters(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*Counters, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Counters)
+	err := c.cc.Invoke(ctx, Driver_ReadCounters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverClient) VolumeUsage(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*VolumeUsages, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VolumeUsages)
@@ -999,6 +1011,7 @@ type DriverServer interface {
 	ConsoleOutput(context.Context, *ConsoleOutputRequest) (*ConsoleOutputResponse, error)
 	ConsoleEndpoint(context.Context, *ConsoleEndpointRequest) (*ConsoleEndpointResponse, error)
 	Diagnostics(context.Context, *InstanceRef) (*DiagnosticsResponse, error)
+	ReadCounters(context.Context, *Empty) (*Counters, error)
 	VolumeUsage(context.Context, *Empty) (*VolumeUsages, error)
 	HostStats(context.Context, *Empty) (*HostStatsResponse, error)
 	BackingFiles(context.Context, *InstanceID) (*FilePaths, error)
@@ -1185,6 +1198,9 @@ func (UnimplementedDriverServer) ConsoleEndpoint(context.Context, *ConsoleEndpoi
 }
 func (UnimplementedDriverServer) Diagnostics(context.Context, *InstanceRef) (*DiagnosticsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Diagnostics not implemented")
+}
+func (UnimplementedDriverServer) ReadCounters(context.Context, *Empty) (*Counters, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadCounters not implemented")
 }
 func (UnimplementedDriverServer) VolumeUsage(context.Context, *Empty) (*VolumeUsages, error) {
 	return nil, status.Error(codes.Unimplemented, "method VolumeUsage not implemented")
@@ -2219,6 +2235,24 @@ func _Driver_Diagnostics_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Driver_ReadCounters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Empty)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).ReadCounters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_ReadCounters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).ReadCounters(ctx, req.(*Empty))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Driver_VolumeUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(Empty)
 	if err := dec(in); err != nil {
@@ -2545,6 +2579,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Diagnostics",
 			Handler:    _Driver_Diagnostics_Handler,
+		},
+		{
+			MethodName: "ReadCounters",
+			Handler:    _Driver_ReadCounters_Handler,
 		},
 		{
 			MethodName: "VolumeUsage",

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/program"
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/client/sampler"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
@@ -105,6 +106,8 @@ type HostConfig struct {
 	FakeChecks bool
 	// GuestDir, if set, has a note for each guest with the name, owner and flavor of its instance.
 	GuestDir string
+	// Usage, if set, makes the host measure itself and its guests.
+	Usage *sampler.Config
 	// Registered, if set, is called after each registration.
 	Registered func()
 }
@@ -167,6 +170,9 @@ func (c *Client) AddHost(cfg HostConfig, open func(h *Host) driver.Driver) *Host
 	h := newHost(c, cfg)
 	h.programs = program.New(h, c.cfg.Outputs, c.logger)
 	h.setDriver(open(h))
+	if cfg.Usage != nil {
+		h.sampler = sampler.New(*cfg.Usage, h.driver, c.logger.With("host", cfg.Name))
+	}
 	c.mu.Lock()
 	c.hosts[cfg.ID] = h
 	c.mu.Unlock()
@@ -199,6 +205,9 @@ func (c *Client) Start() {
 		c.goRun(h.ctx, h.reconcileLoop)
 		c.goRun(h.ctx, h.reportLoop)
 		c.goRun(c.ctx, h.leaseLoop)
+		if h.sampler != nil {
+			c.goRun(h.ctx, h.sampler.Run)
+		}
 	}
 	c.cfg.Pool.SetPatience(c.patience)
 	c.goRun(c.ctx, c.heartbeats)

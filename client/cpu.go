@@ -85,25 +85,26 @@ func (m *CPUMonitor) Measure(now time.Time) (*instances.HostMetrics, error) {
 		}
 		return 0
 	}
+	used, _ := m.memory()
 	return &instances.HostMetrics{At: structs.TimeOf(now), Source: "linux", UserTime: nanoseconds(t.user),
 		KernelTime: nanoseconds(t.kernel),
 		IdleTime:   nanoseconds(t.idle), IowaitTime: nanoseconds(t.iowait),
 		UserPercent: percent(d.user), KernelPercent: percent(d.kernel), IdlePercent: percent(d.idle),
 		IowaitPercent: percent(d.iowait),
-		CPUPercent:    percent(d.user + d.kernel), Frequency: m.frequency(), MemoryUsedMiB: m.memoryUsed()}, nil
+		CPUPercent:    percent(d.user + d.kernel), Frequency: m.frequency(), MemoryUsedMiB: used >> 20}, nil
 }
 
-// memoryUsed returns the memory that is not available in MiB, or 0 if it is unknown.
-func (m *CPUMonitor) memoryUsed() int64 {
+// memory returns the bytes of memory that are not available and all bytes, or 0 if they are unknown.
+func (m *CPUMonitor) memory() (used, total int64) {
 	fs, err := procfs.NewFS(m.proc)
 	if err != nil {
-		return 0
+		return 0, 0
 	}
 	info, err := fs.Meminfo()
 	if err != nil || info.MemTotal == nil || info.MemAvailable == nil {
-		return 0
+		return 0, 0
 	}
-	return max(int64(*info.MemTotal)-int64(*info.MemAvailable), 0) / 1024
+	return max(int64(*info.MemTotal)-int64(*info.MemAvailable), 0) << 10, int64(*info.MemTotal) << 10
 }
 
 // frequency returns the frequency of the first processor in MHz, or 0 if it is unknown, as on some

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/notes"
 	"github.com/kilonova-cloud/kilonova/client/program"
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/client/sampler"
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
@@ -35,6 +36,7 @@ type Host struct {
 	mover   *backup.Mover
 	lease   *hostLease
 	volumes *volume.Agent
+	sampler *sampler.Sampler // may be nil
 	// At most one of network and switches is set.
 	network  *network.Agent
 	switches *network.Switches

@@ -25,6 +25,7 @@ func (c *Client) registerHostCalls() {
 	rpc.Handle(c.cfg.RPC, "Client.ReplugPorts", rpc.ServerOnly, c.replugPorts)
 	rpc.Handle(c.cfg.RPC, "Client.CommandOutput", rpc.ServerOnly, c.commandOutput)
 	rpc.Handle(c.cfg.RPC, "Client.Diagnostics", rpc.ServerOnly, c.diagnostics)
+	rpc.Handle(c.cfg.RPC, "Client.Usage", rpc.ServerOnly, c.usage)
 	rpc.Handle(c.cfg.RPC, "Client.VolumeTraffic", rpc.ServerOnly, c.volumeTraffic)
 	rpc.Handle(c.cfg.RPC, "Client.ConsoleEndpoint", rpc.ServerOnly, c.consoleEndpoint)
 	rpc.Handle(c.cfg.RPC, "Client.MigrationProgress", rpc.ServerOnly, c.migrationProgress)

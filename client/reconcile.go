@@ -88,6 +88,9 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 			Power: instances.PowerState(st.Power), VCPUs: int64(st.VCPUs), MemoryMiB: st.MemoryMiB,
 			Origin: h.reportedOrigin(id, routine)})
 	}
+	if h.sampler != nil {
+		h.sampler.Keep(byID)
+	}
 	for id, t := range tasks { // guests that are being created
 		if byID[id] == nil {
 			req.Guests = append(req.Guests, instances.Guest{InstanceID: id, Generation: t.Generation(),

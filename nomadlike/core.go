@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/usage"
 )
 
 // Core is the cluster core as the HTTP services and the agent use it. cluster.Server implements it,
@@ -69,6 +70,8 @@ type Core interface {
 	// ConfirmStop has the host of an instance on its stop list confirm that it follows the list. It returns the
 	// ModifyIndex of the instance's claim, or 0 without one.
 	ConfirmStop(ctx context.Context, ins *instances.Instance) (uint64, error)
+	// HostUsage returns what a host has measured. It is KindNotSupported for an agent that is too old.
+	HostUsage(ctx context.Context, q *usage.Query) (*usage.Report, error)
 	// HostProfile returns a profile of the agent that runs a host.
 	HostProfile(ctx context.Context, host structs.HostID, req *profile.Request) (*profile.Profile, error)
 	// HostUptime returns what the program uptime prints on a host.

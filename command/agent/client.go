@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/imagecache"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/client/sampler"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
@@ -119,9 +121,13 @@ func letThrough(dirs ...string) error {
 }
 
 func (a *agent) addHost(driverName string, l localHost) error {
+	usage := &sampler.Config{File: l.prefix + ".usage"}
+	if l.forDriver == "" && runtime.GOOS == "linux" {
+		usage.Machine = client.NewCPUMonitor("/proc", "/sys").Sample
+	}
 	h := a.client.AddHost(client.HostConfig{ID: l.id, IDFile: l.idFile, Name: l.name, Zone: a.config.Zone,
 		DriverName: driverName, LeaseFile: l.prefix + ".lease", BootFile: l.prefix + ".boot",
-		GuestDir:     l.prefix + ".guests",
+		GuestDir: l.prefix + ".guests", Usage: usage,
 		ResumeGuests: a.config.Client.ResumeGuests, FakeChecks: driverName == "fake",
 		Reserved: a.config.Client.Reserved.Resources(), Physical: a.physicalNetworks(),
 		Offer: a.config.Client.Offer, External: a.externalVolumes()},

@@ -174,7 +174,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 	}
 	var scrape http.Handler
 	if a.config.Telemetry.Prometheus {
-		scrape = metrics.Handler(registry)
+		scrape = native.WithHostMetrics(a.server, metrics.Handler(registry))
 	}
 	co := computeOptions(&a.config.Server)
 	co.SecretKey, co.Tokens, co.PasswordWait = a.config.Gossip.Key, auth, 30*time.Second

@@ -267,7 +267,8 @@ func withMetricsToken(token string, metrics, next http.Handler) http.Handler {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet && r.URL.Path == "/v1/metrics" && !r.URL.Query().Has("region") &&
+		forMetrics := strings.HasPrefix(r.URL.Path+"/", "/v1/metrics/")
+		if r.Method == http.MethodGet && forMetrics && !r.URL.Query().Has("region") &&
 			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) == 1 {
 			metrics.ServeHTTP(w, r)
 			return

@@ -401,6 +401,8 @@ func TestMetricsToken(t *testing.T) {
 	}
 	require.Contains(t, get("/v1/metrics", "lasting").Body.String(),
 		`kilonova_certificate_expiry_timestamp_seconds{certificate="ca"`)
+	require.Equal(t, http.StatusOK, get("/v1/metrics/targets", "lasting").Code)
+	require.Equal(t, http.StatusUnauthorized, get("/v1/metrics/hosts/any", "guess").Code)
 	require.Equal(t, http.StatusUnauthorized, get("/v1/metrics", "guess").Code)
 	require.Equal(t, http.StatusUnauthorized, get("/v1/metrics?region=west", "lasting").Code)
 	require.Equal(t, http.StatusUnauthorized, get("/v1/membership/tokens", "lasting").Code)

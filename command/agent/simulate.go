@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/client"
+	"github.com/kilonova-cloud/kilonova/client/sampler"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
@@ -233,12 +234,20 @@ func (s *simulator) addHosts(ctx context.Context) error {
 	return nil
 }
 
+// maxMeasuredHosts is the number of simulated hosts up to which they keep a history of usage. That of a large cloud
+// does not fit into one process.
+const maxMeasuredHosts = 50
+
 // open connects the host to a fake driver in this process.
 func (h *simulatedHost) open(ctx context.Context, local localHost, network *client.SimulatedNetwork) error {
 	a := h.agent
+	var usage *sampler.Config
+	if a.config.Client.SimulatedHosts <= maxMeasuredHosts {
+		usage = &sampler.Config{}
+	}
 	host := h.client.AddHost(client.HostConfig{ID: local.id, Name: local.name, Zone: a.config.Zone,
-		DriverName: fake.Name,
-		Reserved:   a.config.Client.Reserved.Resources(), Offer: a.config.Client.Offer, Simulated: network,
+		DriverName: fake.Name, Usage: usage,
+		Reserved: a.config.Client.Reserved.Resources(), Offer: a.config.Client.Offer, Simulated: network,
 		Physical:   slices.Compact(slices.Sorted(slices.Values(append(a.physicalNetworks(), config.PublicNetwork)))),
 		External:   a.externalVolumes(),
 		Registered: sync.OnceFunc(func() { close(h.registered) })},

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
@@ -10,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/usage"
 )
 
 // hostCallTimeout bounds what a host's driver is asked while a user waits.
@@ -58,6 +60,18 @@ func (s *Server) HostUptime(ctx context.Context, id structs.HostID) (string, err
 		return "", err
 	}
 	return resp.Text, nil
+}
+
+// usageTimeout is short, because a host answers from memory, and one request may ask many.
+const usageTimeout = 3 * time.Second
+
+// HostUsage asks the host's client.
+func (s *Server) HostUsage(ctx context.Context, q *usage.Query) (*usage.Report, error) {
+	report, err := callHost[usage.Report](ctx, s, q.HostID, usageTimeout, "Client.Usage", q)
+	if structs.IsKind(err, structs.KindNotFound) && strings.Contains(err.Error(), "unknown RPC method") {
+		return nil, structs.Errorf(structs.KindNotSupported, "the host's agent is too old to measure usage")
+	}
+	return report, err
 }
 
 // HostProfile asks the host's client.

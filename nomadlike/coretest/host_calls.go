@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/profile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/usage"
 )
 
 // HostCalls answer calls to the hosts' clients. Calls without a function fail with
@@ -19,6 +20,7 @@ type HostCalls struct {
 	ConfirmStop func(ins *instances.Instance) error
 	PortWiring  func(host structs.HostID, port structs.PortID) (*networks.PortWiring, error)
 	Ports       func(*networks.HostPortsRequest) (alive []structs.PortID, err error)
+	Usage       func(context.Context, *usage.Query) (*usage.Report, error)
 	Manageable  func(*volumes.ManageableRequest) ([]volumes.Manageable, error)
 }
 
@@ -36,6 +38,14 @@ func (c *Core) HostMaintenance(_ context.Context, id structs.HostID, on bool) er
 		return structs.Errorf(structs.KindNotSupported, "the driver does not have HostMaintenance")
 	}
 	return c.HostCalls.Maintenance(id, on)
+}
+
+// HostUsage calls HostCalls.Usage.
+func (c *Core) HostUsage(ctx context.Context, q *usage.Query) (*usage.Report, error) {
+	if c.HostCalls.Usage == nil {
+		return nil, structs.Errorf(structs.KindNotSupported, "the client does not have Client.Usage")
+	}
+	return c.HostCalls.Usage(ctx, q)
 }
 
 // HostProfile returns a profile of this process.

@@ -59,7 +59,7 @@ type Options struct {
 	Transport func(region string) http.RoundTripper
 	// Version is the version of the program, for /agent/self.
 	Version string
-	// Metrics serves /metrics (promhttp.HandlerFor); nil omits the route. Requests from this
+	// Metrics serves /metrics (see WithHostMetrics); nil omits the routes. Requests from this
 	// machine need no token, unless they come through a proxy. The metrics must not name users or
 	// secrets.
 	Metrics http.Handler
@@ -101,6 +101,7 @@ func Services(o Options) []*httpapi.Service {
 	}
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
+		usageRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(),
 		s.rolloutRoutes(), s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
@@ -199,9 +200,10 @@ func (s *service) routes() []httpapi.Route {
 			Handler: s.stream, Raw: true, WatchesToken: true},
 	}
 	if s.opts.Metrics != nil {
-		list = append(list, httpapi.Route{
-			Method: get, Path: "/metrics", Rule: ruleMetrics, Loopback: true,
-			Handler: s.metrics, Raw: true})
+		for _, path := range []string{"/metrics", "/metrics/targets", "/metrics/hosts/{id}"} {
+			list = append(list, httpapi.Route{Method: get, Path: path, Rule: ruleMetrics, Loopback: true,
+				Handler: s.metrics, Raw: true})
+		}
 	}
 	return list
 }

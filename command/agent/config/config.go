@@ -143,7 +143,7 @@ type Advertise struct {
 type Telemetry struct {
 	// Serve `/v1/metrics` on servers.
 	Prometheus bool `hcl:"prometheus,optional" default:"true"`
-	// Bearer token that reads `/v1/metrics` and nothing else. It does not expire.
+	// Bearer token that reads `/v1/metrics`, the paths below it, and nothing else. It does not expire.
 	Token string `hcl:"token,optional" secret:"true"`
 	// Absolute path of a file that holds `token`.
 	TokenFile string `hcl:"token_file,optional"`

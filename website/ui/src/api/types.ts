@@ -2048,6 +2048,56 @@ export interface RenewRequest {
   secret: string;
 }
 
+/** Usage has the means over some time. A value that was not measured is nil. */
+export interface Usage {
+  /** 1 is one busy processor */
+  cpus_used: number | null;
+  memory_used_bytes: number | null;
+  /** this one and the following are per second */
+  disk_read_bytes: number | null;
+  disk_write_bytes: number | null;
+  disk_reads: number | null;
+  disk_writes: number | null;
+  received_bytes: number | null;
+  sent_bytes: number | null;
+}
+
+/** UsageRow is the size and the last sample of an instance, a job or a host. */
+export interface UsageRow extends Usage {
+  id: string;
+  name: string;
+  project_id?: string;
+  /** of an instance */
+  job?: string;
+  /** of an instance; only for administrators */
+  host?: string;
+  cpus: number;
+  memory_bytes: number;
+  started_at: Time;
+  /** GuestsOnly is set for a host whose values are the sums over its guests. */
+  guests_only?: boolean;
+}
+
+/** UsageList has instances or hosts, the busiest first. */
+export interface UsageList {
+  rows: UsageRow[];
+  /** rows without the limit */
+  total: number;
+  /** why values are missing */
+  warnings: string[];
+}
+
+/** UsageHistory is the usage of an instance, a job or a host over an hour, a day or a month. */
+export interface UsageHistory {
+  current: UsageRow;
+  /** of the first point */
+  start: Time;
+  step_seconds: number;
+  points: Usage[];
+  /** why values are missing */
+  warnings: string[];
+}
+
 /** Volume is a volume of the Block Storage API, and the state of its data. Events have only the fields
  * up to UpdatedAt. */
 export interface Volume {

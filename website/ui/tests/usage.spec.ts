@@ -1,6 +1,6 @@
 import type { UsageHistory } from "../src/api/types";
 import { smallHosts } from "./cloud";
-import { audit, expect as quickly, press, test } from "./fixtures";
+import { audit, press, expect as quickly, test } from "./fixtures";
 import { region, tab } from "./steps";
 
 // A rate needs two samples, and the page reads them as seldom as hosts take them.

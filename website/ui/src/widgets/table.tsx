@@ -36,13 +36,16 @@ interface TableProps<Row> {
   search?: (row: Row) => (string | null | undefined)[];
   /** Tells rows apart; by default their id. */
   keyOf?: (row: Row) => string;
+  /** The columns by which the user can sort, at first with the largest on top. */
+  amounts?: Record<string, (row: Row) => number>;
 }
 
 const pageSize = 100;
 
 /** A list for up to some thousand rows. On a narrow screen they become cards. */
-export function Table<Row>({ label, rows, columns, empty, search, keyOf }: TableProps<Row>) {
+export function Table<Row>({ label, rows, columns, empty, search, keyOf, amounts }: TableProps<Row>) {
   const [limit, setLimit] = useState(pageSize);
+  const [sort, setSort] = useState({ by: "", rising: false });
   const wanted = search ? parameter("q").trim().toLowerCase() : "";
   const found = wanted
     ? rows.filter((row) => search?.(row).some((text) => text?.toLowerCase().includes(wanted)))
@@ -50,20 +53,32 @@ export function Table<Row>({ label, rows, columns, empty, search, keyOf }: Table
   if (rows.length === 0) return <>{empty}</>;
   if (found.length === 0) return <NoMatch />;
   const cells = Object.entries(columns);
+  const amount = amounts?.[sort.by];
+  const ordered = amount ? found.toSorted((a, b) => (amount(a) - amount(b)) * (sort.rising ? 1 : -1)) : found;
+  const direction = sort.rising ? "ascending" : "descending";
   return (
     <>
       <table aria-label={label}>
         <thead>
           <tr>
             {cells.map(([heading]) => (
-              <th key={heading} scope="col">
-                <span class={heading === "Actions" ? "unseen" : undefined}>{heading}</span>
+              <th key={heading} scope="col" aria-sort={sort.by === heading ? direction : undefined}>
+                {amounts?.[heading] ? (
+                  <button
+                    type="button"
+                    onClick={() => setSort({ by: heading, rising: sort.by === heading && !sort.rising })}
+                  >
+                    {heading}
+                  </button>
+                ) : (
+                  <span class={heading === "Actions" ? "unseen" : undefined}>{heading}</span>
+                )}
               </th>
             ))}
           </tr>
         </thead>
         <tbody>
-          {found.slice(0, limit).map((row, i) => (
+          {ordered.slice(0, limit).map((row, i) => (
             <tr key={keyOf?.(row) ?? (row as { id?: string }).id ?? i}>
               {cells.map(([heading, cell]) => (
                 <td key={heading} data-heading={heading}>

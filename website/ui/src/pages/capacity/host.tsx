@@ -16,6 +16,8 @@ import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
 import { InstanceState } from "../instances/status";
 import { Age, nameOf } from "../operations/recent";
+import { measured, usageTable, useUsage } from "../usage/data";
+import { UsageCard, useHistory } from "../usage/graphs";
 import { Claims, percent, stateOf } from "./claims";
 import { askDrain, DrainProgress, drainRule } from "./drain";
 import { Evacuation, serviceRule } from "./evacuation";
@@ -43,6 +45,7 @@ const disable = (row: HostRow) =>
   });
 
 function Instances({ row }: { row: HostRow }) {
+  const { cells, amounts } = usageTable(useUsage("instances", { host: row.id, all_projects: true }));
   const all = href("instances") + query({ projects: "all", q: `host:${row.name}` });
   return (
     <Card title={`Instances on ${row.name}`} tools={<a href={all}>Open in Instances</a>}>
@@ -51,6 +54,7 @@ function Instances({ row }: { row: HostRow }) {
         {(rows) => (
           <Table
             label="Instances"
+            amounts={amounts}
             rows={rows}
             empty={<Empty text="It has no instances." />}
             columns={{
@@ -59,6 +63,7 @@ function Instances({ row }: { row: HostRow }) {
               Project: ({ project_id }) => nameOf("project", project_id),
               Flavor: ({ flavor }) => flavor,
               Address: ({ addresses }) => addresses[0],
+              ...cells,
             }}
           />
         )}
@@ -135,14 +140,16 @@ export function HostDetails({ id }: { id: string }) {
     [id],
     1000,
   );
+  const history = useHistory(`/v1/hosts/${encodeURIComponent(id)}`);
   const row = hosts.find(id);
   if (!row) return error ? <Failure error={error} /> : null;
   return (
     <>
       <Failure error={error} />
       {host && (host.status === "down" || host.forced_down) && <Evacuation host={host} />}
-      <Summary row={row} host={host} />
+      <Summary row={measured(row, history.data?.current)} host={host} />
       {(row.disabled || row.draining) && <DrainProgress row={row} />}
+      <UsageCard {...history} />
       <Instances row={row} />
     </>
   );

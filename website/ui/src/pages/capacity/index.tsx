@@ -11,6 +11,7 @@ import { Choice } from "../../widgets/choice";
 import { Await, Empty, Page } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Filter, Table } from "../../widgets/table";
+import { maxMeasured, measured, usageTable, useUsage } from "../usage/data";
 import { percent, shareOf, stateOf } from "./claims";
 import { HostDetails } from "./host";
 import { type Group, HostMap } from "./map";
@@ -95,14 +96,21 @@ const columns: Record<string, (host: HostRow) => ComponentChildren> = {
   "Disk claimed": (h) => `${gibibytes(h.disk_claimed_gib)} of ${gibibytes(h.disk_gib)}`,
 };
 
+const amounts = {
+  "CPU used": (h: HostRow) => h.cpu_percent ?? -1,
+  "Memory used": (h: HostRow) => h.memory_used_mib ?? -1,
+};
+
 function Hosts({ all, chosen, room }: { all: HostRow[]; chosen?: string; room?: Flavor }) {
+  const showsUsage = parameter("view") === "table" || ["cpu", "memory"].includes(parameter("show"));
+  const usage = useUsage("hosts", showsUsage && all.length <= maxMeasured && {});
   if (all.length === 0) {
     return (
       <Empty text="The cloud has no hosts yet. A token lets a machine join." command="kilonova join-token create" />
     );
   }
   const wanted = parameter("q").trim().toLowerCase();
-  const rows = sorted(all).filter(
+  const rows = sorted(all.map((host) => measured(host, usage.get(host.id)))).filter(
     (host) =>
       (!room || hasRoom(host, room)) &&
       (!wanted || [host.name, host.zone, stateOf(host).is].some((text) => text.toLowerCase().includes(wanted))),
@@ -115,10 +123,17 @@ function Hosts({ all, chosen, room }: { all: HostRow[]; chosen?: string; room?: 
   );
   const details = chosen && <HostDetails key={chosen} id={chosen} />;
   if (parameter("view") === "table") {
+    const traffic = usageTable(usage, 2);
     return (
       <>
         {details}
-        <Table label="Hosts" rows={rows} columns={columns} empty={none} />
+        <Table
+          label="Hosts"
+          rows={rows}
+          columns={{ ...columns, ...traffic.cells }}
+          amounts={{ ...amounts, ...traffic.amounts }}
+          empty={none}
+        />
       </>
     );
   }

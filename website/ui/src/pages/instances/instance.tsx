@@ -11,6 +11,7 @@ import { Menu } from "../../widgets/button";
 import { Await, Card, Empty, Facts, Failure, Page, Tabs } from "../../widgets/page";
 import { InstanceBackups } from "../backups/list";
 import { inProject } from "../operations/recent";
+import { UsageGraphs } from "../usage/graphs";
 import { ActionButtons, CopyActions, common, others, remove } from "./actions";
 import { Console, Log } from "./console";
 import { Disks } from "./disks";
@@ -94,12 +95,15 @@ function Summary({ instance }: Props) {
     Id: <code>{id}</code>,
   };
   return (
-    <div class="columns">
-      <Card title="Details">
-        <Facts of={facts} />
-      </Card>
-      <Operations instance={instance} limit={1} />
-    </div>
+    <>
+      <div class="columns">
+        <Card title="Details">
+          <Facts of={facts} />
+        </Card>
+        <Operations instance={instance} limit={1} />
+      </div>
+      {instance.launched_at && <UsageGraphs path={`/v1/instances/${id}`} />}
+    </>
   );
 }
 

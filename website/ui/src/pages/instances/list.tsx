@@ -10,6 +10,7 @@ import { type Column, Grid } from "../../widgets/grid";
 import { Await, Empty, Page } from "../../widgets/page";
 import { Filter, NoMatch } from "../../widgets/table";
 import { Age, nameOf } from "../operations/recent";
+import { maxMeasured, sortsByUsage, usageColumns, useUsage } from "../usage/data";
 import { ActionButtons, CopyActions, common, migrate, others, remove, ruleOf } from "./actions";
 import { matcher, serverFilter } from "./filter";
 import { InstanceState } from "./status";
@@ -58,8 +59,8 @@ const columns: Sortable[] = [
 
 const collator = new Intl.Collator("en", { numeric: true });
 
-function sorted(rows: InstanceRow[], sort: string): InstanceRow[] {
-  const key = columns.find(({ heading }) => heading === sort.replace("-", ""))?.key;
+function sorted(rows: InstanceRow[], sort: string, by: Sortable[]): InstanceRow[] {
+  const key = by.find(({ heading }) => heading === sort.replace("-", ""))?.key;
   if (!key) return rows;
   const sign = sort.startsWith("-") ? -1 : 1;
   const keyed = rows.map((row) => ({ row, by: key(row) }));
@@ -96,11 +97,14 @@ export const CreateButton = () => (
 export function InstanceList() {
   const [filter, sort, everywhere] = [parameter("q"), parameter("sort"), me().admin && parameter("projects") === "all"];
   const { rows: matching, error, unseen } = useRows(filter, everywhere ? "" : projectId());
-  const rows = useMemo(() => matching && sorted(matching, sort), [matching, sort]);
+  const few = !!instances.all && instances.all.length + instances.missing.value <= maxMeasured;
+  const usage = useUsage("instances", (few || sortsByUsage(sort)) && { all_projects: everywhere });
+  const allColumns = columns.toSpliced(-1, 0, ...usageColumns(usage));
+  const rows = useMemo(() => matching && sorted(matching, sort, allColumns), [matching, sort, usage]);
   const [chosen, setChosen] = useState(new Set<string>());
-  const [hidden, setHidden] = useState(localStorage.getItem("hidden-columns") ?? "Zone Tags");
+  const [hidden, setHidden] = useState(localStorage.getItem("hidden-columns") ?? "Zone Tags Disk I/O Traffic");
   const targets = useMemo(() => (chosen.size > 0 && rows?.filter(({ id }) => chosen.has(id))) || [], [rows, chosen]);
-  const offered = columns.filter(({ heading, operator }) =>
+  const offered = allColumns.filter(({ heading, operator }) =>
     heading === "Project" ? everywhere : !operator || me().admin,
   );
   const toggle = (heading: string) => {
@@ -161,7 +165,9 @@ export function InstanceList() {
               onChoose={setChosen}
               onOpen={({ id }) => go(href("instances", id))}
               sort={sort}
-              onSort={(by) => setParameter("sort", by)}
+              onSort={(by) =>
+                setParameter("sort", sortsByUsage(by) && !sort.endsWith(by.replace("-", "")) ? `-${by}` : by)
+              }
             />
           );
         }}

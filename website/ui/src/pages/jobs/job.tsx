@@ -8,6 +8,7 @@ import { go, href } from "../../router";
 import { Button, Menu } from "../../widgets/button";
 import { Await, Card, Empty, Failure, Page, Tabs } from "../../widgets/page";
 import { Table } from "../../widgets/table";
+import { UsageGraphs } from "../usage/graphs";
 import { askDispatch, askOrder, askRestart, askRevert, askScale, askStop, type Order, showLog } from "./actions";
 import { Differences, fileHref, JobState, jobPath, otherProject, readOnly, tables } from "./parts";
 
@@ -228,6 +229,8 @@ const Runs = ({ job }: Props) => (
   </Await>
 );
 
+const Usage = ({ job }: Props) => <UsageGraphs path={jobPath(job.name)} project={job.project_id} />;
+
 export function JobPage({ name, project, tab }: { name: string; project: string; tab: string }) {
   const { data: job, error } = useLoad(() => get<Job>(jobPath(name) + query({ project })), about(name));
   if (error instanceof ApiError && error.status === 404) {
@@ -247,7 +250,7 @@ export function JobPage({ name, project, tab }: { name: string; project: string;
     );
   }
   const batch = job.type === "batch";
-  const tabs = { Slots, ...(batch && { Runs }), Versions };
+  const tabs = { Slots, ...(batch && { Runs }), Usage, Versions };
   const View = Object.entries(tabs).find(([title]) => title.toLowerCase() === tab)?.[1] ?? Slots;
   const stopped = readOnly(job) || (job.goal !== "running" && "The job is stopped. Run its file again.");
   const tools = (

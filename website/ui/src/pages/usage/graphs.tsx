@@ -87,8 +87,14 @@ function Graphs({ history }: { history: UsageHistory }) {
 }
 
 /** path is that of the instance, job or host in the API. */
-export function UsageGraphs({ path, project }: { path: string; project?: string }) {
-  const loaded = useSamples<UsageHistory>(`${path}/metrics${query({ range: parameter("range"), project })}`);
+export const useHistory = (path: string, project?: string) =>
+  useSamples<UsageHistory>(`${path}/metrics${query({ range: parameter("range"), project })}`);
+
+export const UsageGraphs = ({ path, project }: { path: string; project?: string }) => (
+  <UsageCard {...useHistory(path, project)} />
+);
+
+export function UsageCard(loaded: ReturnType<typeof useHistory>) {
   const tools = (
     <>
       <Uptime since={loaded.data?.current.started_at} />

@@ -61,8 +61,11 @@ export function draw(element: HTMLElement, { data, format, top, binary, onPoint 
   resized.observe(element);
   const scheme = matchMedia("(prefers-color-scheme: dark)");
   scheme.onchange = () => plot.redraw();
+  const themed = new MutationObserver(() => plot.redraw());
+  themed.observe(document.documentElement, { attributeFilter: ["style"] });
   return () => {
     scheme.onchange = null;
+    themed.disconnect();
     resized.disconnect();
     plot.destroy();
     onPoint(null);

@@ -19,6 +19,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 	"github.com/posener/complete"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
@@ -29,16 +30,19 @@ func init() {
 		return &definition{
 			name: "image create", usage: "[options] [NAME] SOURCE", synopsis: "Upload an image", agent: true,
 			output: true, min: 1, max: 2, flags: c.flags, run: c.run,
-			complete: complete.PredictOr(complete.PredictSet(distributionNames()...), complete.PredictFiles("*")),
+			complete: complete.PredictOr(complete.PredictSet(imagefile.DistributionNames()...),
+				complete.PredictFiles("*")),
 			prose: "Creates an image from SOURCE: a file, - for stdin, an http or https URL, or the short name of " +
 				"a distribution. Only a short name needs no NAME. The short names are " +
-				strings.Join(distributionNames(), ", ") + ".\n\n" +
+				shortNames() + ".\n\n" +
 				"The command unpacks gzip, xz, bzip2 and zstd while it uploads, and takes the only disk from an " +
 				"OVA, tar or zip archive. It refuses other archives, web pages, empty and truncated files. If it " +
 				"fails or is interrupted, it leaves no image.",
 		}
 	})
 }
+
+func shortNames() string { return strings.Join(imagefile.DistributionNames(), ", ") }
 
 type imageCreate struct {
 	format, checksum, mirror string
@@ -70,30 +74,30 @@ func (c *imageCreate) run(ctx context.Context, s *session, args []string) error 
 	ctx, stop := untilHangup(ctx)
 	defer stop()
 	name, source := args[0], args[len(args)-1]
-	known := findDistribution(source)
+	known := imagefile.FindDistribution(source)
 	if info, err := os.Stat(source); err == nil && !info.IsDir() && len(args) == 2 {
 		known = nil // a file of that name
 	}
 	switch {
 	case known != nil:
 		var sums string
-		source, sums = known.urls(cmp.Or(c.mirror, os.Getenv("KILONOVA_IMAGE_MIRROR")))
+		source, sums = known.URLs(cmp.Or(c.mirror, os.Getenv("KILONOVA_IMAGE_MIRROR")))
 		if !isURL(source) {
 			return usagef("invalid mirror (want an http or https URL in -mirror or $KILONOVA_IMAGE_MIRROR)")
 		}
-		properties := known.properties()
+		properties := known.Properties()
 		maps.Copy(properties, c.properties)
 		c.checksum, c.properties = cmp.Or(c.checksum, sums), properties
-		c.minDisk, c.minRAM = cmp.Or(c.minDisk, known.minDisk), cmp.Or(c.minRAM, known.minRAM)
+		c.minDisk, c.minRAM = cmp.Or(c.minDisk, known.MinDisk), cmp.Or(c.minRAM, known.MinRAM)
 	case len(args) == 1:
 		return usagef("%q is no short name (want one of %s). For a file or URL: kilonova image create NAME SOURCE",
-			shownSource(source), strings.Join(distributionNames(), ", "))
+			shownSource(source), shortNames())
 	case c.mirror != "":
-		return usagef("-mirror needs a short name (one of %s)", strings.Join(distributionNames(), ", "))
+		return usagef("-mirror needs a short name (one of %s)", shortNames())
 	}
 	created, err := c.create(ctx, s, name, source)
 	if errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(source, `/\`) {
-		err = fmt.Errorf("%w (want a file, a URL or one of %s)", err, strings.Join(distributionNames(), ", "))
+		err = fmt.Errorf("%w (want a file, a URL or one of %s)", err, shortNames())
 	}
 	if err != nil {
 		return err
@@ -117,12 +121,12 @@ func (c *imageCreate) create(ctx context.Context, s *session, name, source strin
 		return nil, err
 	}
 	defer disk.close()
-	if disk.member != nil {
-		s.notef("The image gets the disk %q of the archive, and none of the machine's settings.", disk.member.name)
+	if disk.Member() != "" {
+		s.notef("The image gets the disk %q of the archive, and none of the machine's settings.", disk.Member())
 	}
-	if disk.unfamiliar && disk.format == inspect.Raw {
+	if disk.Unfamiliar && disk.Format == inspect.Raw {
 		s.notef("Warning: %s begins with no partition table or common file system, so it may not boot. It is "+
-			"uploaded as raw.", disk.name)
+			"uploaded as raw.", disk.Name)
 	}
 	connection, err := s.connect(ctx)
 	if err != nil {
@@ -139,7 +143,7 @@ func (c *imageCreate) create(ctx context.Context, s *session, name, source strin
 	// An interrupt must not lose the response, which has the id of the image to remove.
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	response := images.Create(creating, glance, c.options(name, disk.format))
+	response := images.Create(creating, glance, c.options(name, disk.Format))
 	created, err := response.Extract()
 	if err != nil {
 		return nil, friendly(err)
@@ -169,25 +173,25 @@ func (c *imageCreate) options(name, format string) images.CreateOpts {
 
 // upload sends the data and shows the progress.
 func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient, id string, d *disk) error {
-	if err := d.fits(d.least); err != nil {
+	if err := d.fits(d.Least); err != nil {
 		return err
 	}
 	p := startProgress(s.Err, s.Terminal)
 	defer p.Stop()
 	doing := "uploading"
-	if len(d.packers) > 0 {
-		doing = "unpacking " + d.packing() + " and uploading"
+	if d.Packing() != "" {
+		doing = "unpacking " + d.Packing() + " and uploading"
 	}
-	p.Say("reading %s", d.name)
+	p.Say("reading %s", d.Name)
 	shown := int64(-1)
 	progress := func(read int64) {
 		step := read >> 28 // a log gets a line for each tenth, or else for 256 MiB
-		if d.total > 0 {
-			step = read * 10 / d.total
+		if d.Total > 0 {
+			step = read * 10 / d.Total
 		}
 		if s.Terminal || step != shown {
 			shown = step
-			p.Say("%s %s", doing, progressBar(read, d.total))
+			p.Say("%s %s", doing, progressBar(read, d.Total))
 		}
 	}
 	// The body is chunked, and has no last chunk if copyTo fails. So a source with a wrong checksum
@@ -211,12 +215,12 @@ func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient,
 	if err != nil {
 		return fmt.Errorf("upload: %w", friendly(err))
 	}
-	result := "uploaded " + byteSize(d.size)
-	if d.trailer {
+	result := "uploaded " + byteSize(d.Size)
+	if d.Trailer {
 		result += "; ignored the bytes after the gzip data"
 	}
-	if d.sum != nil {
-		result += "; the " + d.sum.name + " is correct"
+	if d.Sum != nil {
+		result += "; the " + d.Sum.Name + " is correct"
 	}
 	p.Say("%s", result)
 	return nil

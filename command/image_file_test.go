@@ -103,7 +103,7 @@ func readDisk(t *testing.T, source string, stdin []byte, format, sum string) (st
 	defer d.close()
 	var data bytes.Buffer
 	err = d.copyTo(&data, func(int64) {})
-	return d.format, data.Bytes(), err
+	return d.Format, data.Bytes(), err
 }
 
 func TestDiskIsUnpacked(t *testing.T) {

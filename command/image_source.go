@@ -13,18 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
 	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 	"github.com/kilonova-cloud/kilonova/version"
 )
-
-// source is a file, stdin or a download. It is read until its context ends.
-type source struct {
-	io.Reader
-	name     string   // for messages; without the secrets of a URL
-	fileName string   // without the directory; "" for stdin
-	total    int64    // in bytes; 0 if unknown
-	file     *os.File // set for a regular file
-}
 
 func isURL(text string) bool {
 	scheme, _, found := strings.Cut(strings.ToLower(text), "://")
@@ -45,10 +37,10 @@ func shownSource(text string) string {
 }
 
 // openSource opens a path, a URL, or stdin for "-". The end of ctx closes it.
-func openSource(ctx context.Context, name string, stdin io.Reader) (*source, error) {
+func openSource(ctx context.Context, name string, stdin io.Reader) (*imagefile.Source, error) {
 	switch {
 	case name == "-":
-		return &source{Reader: interruptible(ctx, stdin), name: "stdin"}, nil
+		return &imagefile.Source{Reader: interruptible(ctx, stdin), Name: "stdin"}, nil
 	case isURL(name):
 		return download(ctx, strings.TrimSpace(name))
 	case strings.Contains(name, "://"):
@@ -59,14 +51,14 @@ func openSource(ctx context.Context, name string, stdin io.Reader) (*source, err
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = file.Close() })
-	s := &source{Reader: interruptible(ctx, file), name: name, fileName: filepath.Base(name)}
+	s := &imagefile.Source{Reader: interruptible(ctx, file), Name: name, FileName: filepath.Base(name)}
 	switch info, err := file.Stat(); {
 	case err != nil:
 		return nil, err
 	case info.IsDir():
 		return nil, fmt.Errorf("%s is a directory (want a file)", name)
 	case info.Mode().IsRegular():
-		s.file, s.total = file, info.Size()
+		s.File, s.Total = file, info.Size()
 	}
 	return s, nil
 }
@@ -88,7 +80,7 @@ func interruptible(ctx context.Context, r io.Reader) io.Reader {
 // downloadIdle is how long a web server may send nothing.
 const downloadIdle = time.Minute
 
-func download(ctx context.Context, address string) (*source, error) {
+func download(ctx context.Context, address string) (*imagefile.Source, error) {
 	name := shownSource(address)
 	ctx, cancel := context.WithCancelCause(ctx)
 	body := &webBody{ctx: ctx, name: name, idle: time.AfterFunc(downloadIdle, func() {
@@ -116,8 +108,8 @@ func download(ctx context.Context, address string) (*source, error) {
 		return nil, fmt.Errorf("download %s: the server answered %s", name, response.Status)
 	}
 	body.r = response.Body
-	return &source{Reader: body, name: name, fileName: path.Base(request.URL.Path),
-		total: max(response.ContentLength, 0)}, nil
+	return &imagefile.Source{Reader: body, Name: name, FileName: path.Base(request.URL.Path),
+		Total: max(response.ContentLength, 0)}, nil
 }
 
 // webBody reads a response. Its timer runs only during a Read, so a slow upload does not count.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/command/selftest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
 )
 
 // chooseImage returns nil if a blank disk will do.
@@ -36,7 +37,7 @@ func (c *operatorSelftest) chooseImage(ctx context.Context, admin *connection,
 		return nil, nil
 	}
 	// Any other image could be the copy of a machine that must not run twice.
-	for _, name := range append(distributionNames(), "kilonova-guest") {
+	for _, name := range append(imagefile.DistributionNames(), "kilonova-guest") {
 		found, err := imageResource.list(ctx, in, url.Values{"name": {name}, "status": {"active"}}, true)
 		if err != nil {
 			return nil, err

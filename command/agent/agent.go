@@ -45,6 +45,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/problem"
 	"github.com/kilonova-cloud/kilonova/server/region"
+	"github.com/kilonova-cloud/kilonova/server/unpack"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -374,6 +375,7 @@ func (a *agent) newServer() error {
 	if err != nil {
 		return err
 	}
+	a.images = unpack.WithImports(a.images)
 	cfg.ImageSource = a.images.Stores.OpenElsewhere
 	cfg.BackupSink = a.putBackup
 	cfg.Expiring = a.member.Expiring

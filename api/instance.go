@@ -44,6 +44,10 @@ type Instance struct {
 	ModifyIndex uint64            `json:"modify_index"`
 	// DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out.
 	DeviceProperties map[string]string `json:"device_properties,omitempty"`
+	// HostDown says that its host is down or forced down, so that its states are only the last known ones.
+	HostDown bool `json:"host_down,omitempty"`
+	// RootDevice is the name of its root disk, such as /dev/vda. Lists leave it out.
+	RootDevice string `json:"root_device,omitempty"`
 	// Simulated is set on a host of the fake driver, where no guest runs. Lists leave it out.
 	Simulated bool `json:"simulated,omitempty"`
 	// Job is the job whose slot has the instance. Lists leave it out.
@@ -88,6 +92,7 @@ type InstanceFilter struct {
 	Name        string
 	Host        string // name or id; for administrators
 	AllProjects bool   // for administrators
+	HostDown    bool   // only those with Instance.HostDown
 }
 
 // Instances returns the instances that match the filter.
@@ -100,6 +105,9 @@ func (c *Client) Instances(ctx context.Context, f InstanceFilter) ([]Instance, e
 	}
 	if f.AllProjects {
 		query.Set("all_projects", "true")
+	}
+	if f.HostDown {
+		query.Set("host_down", "true")
 	}
 	return list[Instance](ctx, c, "/v1/instances", query, "instances")
 }

@@ -98,6 +98,7 @@ type Slot struct {
 	FloatingIPs []string          `json:"floating_ips,omitempty"`
 	Volumes     map[string]string `json:"volumes,omitempty"` // ids by name
 	Host        string            `json:"host,omitempty"`    // for administrators
+	Canary      bool              `json:"canary,omitempty"`  // it has a version that is not promoted yet
 }
 
 // JobVersion is a file that was submitted.

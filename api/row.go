@@ -15,8 +15,10 @@ type InstanceRow struct {
 	Zone      string   `json:"zone"`
 	Locked    bool     `json:"locked"`
 	Tags      []string `json:"tags"`
-	Created   int64    `json:"created"` // Unix seconds
-	Fault     string   `json:"fault"`   // the message for users, at most 200 bytes
+	Created   int64    `json:"created"`   // Unix seconds
+	Fault     string   `json:"fault"`     // the message for users, at most 200 bytes
+	HostDown  bool     `json:"host_down"` // Instance.HostDown
+	Launched  bool     `json:"launched"`  // its build has succeeded
 }
 
 // HostRow is the short form of a host, for long lists. Its totals are what the scheduler can allocate.

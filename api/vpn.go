@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // VPN is the OpenVPN server of a project.
 type VPN struct {
@@ -22,4 +25,36 @@ type VPNRequest struct {
 	Clients   string `json:"clients,omitempty"`
 	Port      int    `json:"port,omitempty"`
 	KeyName   string `json:"key_name,omitempty"`
+}
+
+// VPNProfileRequest asks the servers for the profile of a new client.
+type VPNProfileRequest struct {
+	Name string `json:"name"` // of its certificate
+}
+
+// VPNProfile is the configuration of an OpenVPN client. It has a private key, of which no copy is kept.
+type VPNProfile struct {
+	ID   string `json:"id"` // of its certificate
+	Text string `json:"text"`
+}
+
+const vpnProfile = `client
+dev tun
+proto udp4
+remote %s %d
+nobind
+tun-mtu 1300
+remote-cert-tls server
+verify-x509-name %s name
+<ca>
+%s</ca>
+<cert>
+%s</cert>
+<key>
+%s</key>
+`
+
+// Profile returns the configuration of an OpenVPN client. The arguments are in PEM.
+func (v VPN) Profile(ca, certificate, key string) string {
+	return fmt.Sprintf(vpnProfile, v.Address, v.Port, v.ServerName, ca, certificate, key)
 }

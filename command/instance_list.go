@@ -57,6 +57,7 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+	down := c.onDownHosts(ctx, connection.native)
 	views := make([]instanceView, len(all))
 	rows := [][]string{{"ID", "Name", "Status", "Power", "Flavor", "Host", "Created", "Addresses"}}
 	for i := range all {
@@ -65,9 +66,10 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 			return errHostFilter
 		}
 		v.Region = connection.regionOf(compute, all[i].Links)
+		v.HostDown = down[v.ID]
 		views[i] = v
-		rows = append(rows, []string{v.ID, v.Name, v.state(), v.Power, v.Flavor, v.Host, moment(v.Created),
-			joined(v.markedAddresses())})
+		rows = append(rows, []string{v.ID, v.Name, v.state(), pick(v.HostDown, "UNKNOWN", v.Power), v.Flavor,
+			v.Host, moment(v.Created), joined(v.markedAddresses())})
 	}
 	if slices.ContainsFunc(views, func(v instanceView) bool { return v.Region != "" }) {
 		rows[0] = append(rows[0], "Region")
@@ -76,6 +78,17 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 		}
 	}
 	return s.print(views, func(w io.Writer) { table(w, rows) })
+}
+
+// onDownHosts returns the ids of the instances whose hosts are down, which the Compute API hides from users.
+func (c *instanceList) onDownHosts(ctx context.Context, client *api.Client) map[string]bool {
+	// The list must also work with an older server, and with credentials that are limited to the Compute API.
+	found, _ := client.Instances(ctx, api.InstanceFilter{HostDown: true, AllProjects: c.options.AllTenants})
+	ids := map[string]bool{}
+	for _, i := range found {
+		ids[i.ID] = true
+	}
+	return ids
 }
 
 // runStale uses the native API, because the Compute API needs a leader.
@@ -99,7 +112,8 @@ func (c *instanceList) runStale(ctx context.Context, s *session) error {
 	}
 	rows := [][]string{{"ID", "Name", "State", "Task", "On partition", "Flavor", "Host"}}
 	for _, i := range all {
-		rows = append(rows, []string{i.ID, i.Name, i.VMState, i.TaskState, i.OnPartition, i.Flavor.Name, i.Host})
+		state := pick(i.HostDown, "unknown (host down)", i.VMState)
+		rows = append(rows, []string{i.ID, i.Name, state, i.TaskState, i.OnPartition, i.Flavor.Name, i.Host})
 	}
 	return s.print(all, func(w io.Writer) { table(w, rows) })
 }

@@ -57,6 +57,7 @@ func runInstanceStatus(ctx context.Context, s *session, args []string) error {
 	status := instanceStatus{viewInstance(server), native.OnPartition, restart, native.Operation, native.Explanation,
 		native.Hardware, native.DeviceProperties, native.Job}
 	status.PowerReason, status.Region = native.PowerReason, connection.regionOf(compute, server.Links)
+	status.HostDown = native.HostDown
 	return s.print(status, func(w io.Writer) { status.write(w, connection.namesOfDisks(ctx, &status.instanceView)) })
 }
 

@@ -50,6 +50,7 @@ type instanceView struct {
 	Created     time.Time         `json:"created_at"`
 	Updated     time.Time         `json:"updated_at"`
 	Fault       string            `json:"fault"`
+	HostDown    bool              `json:"host_down,omitempty"`
 }
 
 func viewInstance(s *servers.Server) instanceView {
@@ -109,10 +110,18 @@ func addressesOf(networks map[string]any, kind string) []string {
 }
 
 func (v *instanceView) state() string {
+	if v.HostDown {
+		return "UNKNOWN (host down" + pick(v.Task == "", "", ", "+v.Task) + ")"
+	}
 	if v.Task != "" {
 		return v.Status + " (" + v.Task + ")"
 	}
 	return v.Status
+}
+
+// lastKnown marks a state that the instance's host cannot confirm.
+func (v *instanceView) lastKnown(state string) string {
+	return pick(v.HostDown, "unknown (was "+state+")", state)
 }
 
 // details returns the lines of `instance status`. names has those of the image and the volumes by id.
@@ -128,8 +137,8 @@ func (v *instanceView) details(names map[string]string) [][2]string {
 		power += " (" + v.PowerReason + ")"
 	}
 	return append([][2]string{
-		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.VMState}, {"Power", power},
-		{"Fault", v.Fault},
+		{"ID", v.ID}, {"Name", v.Name}, {"Status", v.state()}, {"VM state", v.lastKnown(v.VMState)},
+		{"Power", v.lastKnown(power)}, {"Fault", v.Fault},
 		{"Flavor", fmt.Sprintf("%s: %d VCPUs, %d MiB memory, %d GiB disk", v.Flavor, v.VCPUs, v.MemoryMiB, v.DiskGiB)},
 		{"Image", named(v.ImageID)}, {"Volumes", named(slices.Clone(v.VolumeIDs)...)}, {"Locked", yesNo(v.Locked)},
 		{"Host", v.Host}, {"Zone", v.Zone}, {"Project", v.ProjectID}, {"User", v.UserID}, {"Key", v.KeyName},

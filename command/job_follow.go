@@ -233,7 +233,8 @@ func (f *follower) reportSlots(ctx context.Context) {
 		}
 		f.progress.Note("%s  version %d  %s after %s%s%s", x.Name, x.Version, slotState(x.Run > 0, x.State),
 			f.progress.elapsed(),
-			pick(x.Extra, " (extra)", ""), pick(x.Reason == "", "", ": "+printable(x.Reason)))
+			pick(x.Canary, " (canary)", pick(x.Extra, " (extra)", "")),
+			pick(x.Reason == "", "", ": "+printable(x.Reason)))
 	}
 }
 

@@ -24,22 +24,6 @@ type vpnView struct {
 	Clients    string `json:"clients"`
 }
 
-const vpnProfile = `client
-dev tun
-proto udp4
-remote %s %d
-nobind
-tun-mtu 1300
-remote-cert-tls server
-verify-x509-name %s name
-<ca>
-%s</ca>
-<cert>
-%s</cert>
-<key>
-%s</key>
-`
-
 func init() {
 	r := vpnResource
 	registerParent(groupUse, "vpn", "Reach a private network by OpenVPN", "Manages the project's OpenVPN server.")
@@ -132,6 +116,6 @@ func (q *request) printProfile(ctx context.Context, v api.VPN, name string) erro
 		return err
 	}
 	return q.print(nil, func(w io.Writer) {
-		fmt.Fprintf(w, vpnProfile, v.Address, v.Port, v.ServerName, root.PEM, c.PEM, c.Key)
+		fmt.Fprint(w, v.Profile(root.PEM, c.PEM, c.Key))
 	})
 }

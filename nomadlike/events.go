@@ -17,6 +17,16 @@ import (
 // StoreReachability is the event.Want.ID of the changes of volume stores that alter the health of volumes.
 const StoreReachability = "reachability"
 
+// HostReachability is the event.Want.Project of the events of hosts that go down or come back. No project
+// has this id.
+const HostReachability = "\x00reachability"
+
+// ChangesReachability reports whether an event is that of a host that goes down or comes back.
+func ChangesReachability(e event.Event) bool {
+	before, ok := e.Before.(*instances.Host)
+	return ok && before.Reachable() != e.Entity.(*instances.Host).Reachable()
+}
+
 // PortLeavesDevice is the event.Want.ID of the changes of ports that take them from their devices.
 const PortLeavesDevice = "leaves-device"
 
@@ -84,7 +94,10 @@ func eventKeys(e event.Event) (project, id string) {
 	case *instances.Claim:
 		return string(v.ProjectID), string(v.InstanceID)
 	case *instances.Host:
-		return "", string(v.ID)
+		if ChangesReachability(e) {
+			project = HostReachability
+		}
+		return project, string(v.ID)
 	case *instances.HostUsage:
 		return "", string(v.HostID)
 	case *jobs.Job:

@@ -21,7 +21,7 @@ func (a *agent) withDashboard(auth httpapi.Authenticator, apis http.Handler) htt
 	}
 	external, _ := auth.(*keystone.Authenticator)
 	services := ui.Services{Identity: external == nil, Image: a.glance == nil, Network: a.neutron == nil,
-		Volume: a.cinder == nil}
+		Volume: a.cinder == nil, Objects: s.ServesS3()}
 	a.http.dashboard = ui.New(ui.Options{API: apis, Tokens: auth, Keystone: external,
 		Codes: token.NewAuthenticator(a.server, nil), Policy: a.policy.live, SessionTTL: s.UI.SessionTTL,
 		Dir: s.UI.Dir, TrustForwarded: len(s.API.TrustedProxies) > 0,
@@ -37,7 +37,7 @@ func otherRegions(st state.Reader, own ui.Services) (all []ui.Region) {
 		if r.Name != regions.Own(st) {
 			all = append(all, ui.Region{Name: r.Name, URL: r.URL, Services: ui.Services{Identity: own.Identity,
 				Image: own.Image && serves(identity.Image), Network: own.Network && serves(identity.Network),
-				Volume: own.Volume && serves(identity.BlockStorage)}})
+				Volume: own.Volume && serves(identity.BlockStorage), Objects: own.Objects}})
 		}
 	}
 	return all

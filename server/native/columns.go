@@ -26,7 +26,7 @@ func wantsColumns(r *httpapi.Request) (bool, error) {
 	q := r.Query()
 	foreign, problem := []string{"state", "text", "flavor"}, "needs"
 	if q.Has("view") {
-		foreign, problem = []string{"marker", "name"}, "conflicts with"
+		foreign, problem = []string{"marker", "name", "host_down"}, "conflicts with"
 	}
 	if n := slices.IndexFunc(foreign, q.Has); n >= 0 {
 		return false, httpapi.BadRequest("the parameter %s %s view=columns", foreign[n], problem)

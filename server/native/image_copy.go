@@ -23,7 +23,7 @@ func (s *service) imageCopyRoutes() []httpapi.Route {
 var errExternalImages = structs.Errorf(structs.KindConflict,
 	"this region has an external Glance (want its import method glance-download)")
 
-func copiedImage(r *httpapi.Request) structs.ImageID {
+func requestedImage(r *httpapi.Request) structs.ImageID {
 	return structs.ImageID(strings.ToLower(r.Vars["id"]))
 }
 
@@ -35,7 +35,7 @@ func (s *service) copyImage(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.opts.Images.CopyFrom(r.Context(), r.Caller, in.From, copiedImage(r)); err != nil {
+	if err := s.opts.Images.CopyFrom(r.Context(), r.Caller, in.From, requestedImage(r)); err != nil {
 		return nil, err
 	}
 	return s.showImageCopy(r)
@@ -45,7 +45,7 @@ func (s *service) showImageCopy(r *httpapi.Request) (any, error) {
 	if s.opts.Images == nil {
 		return nil, errExternalImages
 	}
-	i, err := s.opts.Images.Show(r.Context(), r.Caller, copiedImage(r))
+	i, err := s.opts.Images.Show(r.Context(), r.Caller, requestedImage(r))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
@@ -55,6 +56,7 @@ func viewInstance(i *instances.Instance, admin bool) *instanceView {
 // withContext adds the running operation, the host's status and the explanation of the newest
 // placement.
 func (v *instanceView) withContext(st state.Reader, i *instances.Instance, admin bool) *instanceView {
+	v.HostDown = hostIsDown(st, i)
 	if i.OperationID != "" {
 		if op := instances.GetOperation(st, i.OperationID); op != nil {
 			v.Operation = viewOperation(op, admin)
@@ -79,6 +81,25 @@ func (v *instanceView) withContext(st state.Reader, i *instances.Instance, admin
 	return v
 }
 
+func hostIsDown(st state.Reader, i *instances.Instance) bool {
+	h := instances.GetHost(st, i.HostID)
+	return h != nil && !h.Reachable() && !i.Deleted()
+}
+
+// hostReachability selects the events that change the result of hostIsDown for all instances of a host.
+var hostReachability = event.Want{Table: "hosts", Project: nomadlike.HostReachability}
+
+// instancesOfDownHosts takes time by the number of hosts, not by that of all instances.
+func instancesOfDownHosts(st state.Reader) iter.Seq[*instances.Instance] {
+	var found []*instances.Instance
+	for h := range instances.Hosts(st) {
+		if !h.Reachable() {
+			found = slices.AppendSeq(found, instances.InstancesOnHost(st, h.ID))
+		}
+	}
+	return slices.Values(found)
+}
+
 func viewExplanation(x *instances.Explanation, admin bool) *api.Explanation {
 	if x == nil {
 		return nil
@@ -97,7 +118,7 @@ func viewExplanation(x *instances.Explanation, admin bool) *api.Explanation {
 // instanceEvents selects the events of instances and their operations; "" is any project or instance.
 func instanceEvents(project string, id structs.InstanceID) []event.Want {
 	wants := []event.Want{{Table: "instances", Project: project, ID: string(id)},
-		{Table: "operations", Project: project, ID: string(id)}}
+		{Table: "operations", Project: project, ID: string(id)}, hostReachability}
 	if id != "" {
 		wants = append(wants, event.Want{Table: "evaluations", ID: string(id)})
 	}
@@ -151,12 +172,14 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 }
 
 // instanceCandidates iterates over the instances of a list, by project and newest first. It may leave out
-// those before the marker, and those of other hosts than ?host.
+// those before the marker, and those of other hosts than ?host. It applies ?host_down.
 func instanceCandidates(r *httpapi.Request, st state.Reader, project structs.ProjectID, all bool,
 	marker structs.InstanceID) iter.Seq[*instances.Instance] {
 	listed := func(i *instances.Instance) bool { return i != nil && !i.Deleted() && (all || i.ProjectID == project) }
 	from := instances.GetInstance(st, marker)
 	switch host := compute.FindHost(st, r.Query().Get("host")); {
+	case flag(r, "host_down"):
+		return slices.Values(instances.SortedByProject(state.Where(instancesOfDownHosts(st), listed)))
 	case host != nil && r.Query().Get("host") != "" && r.Caller.IsAdmin():
 		return slices.Values(instances.SortedByProject(state.Where(instances.InstancesOnHost(st, host.ID), listed)))
 	case marker == "" && all:
@@ -204,6 +227,7 @@ func (s *service) showInstance(r *httpapi.Request) (any, error) {
 	}
 	admin := r.Caller.IsAdmin()
 	v := viewInstance(i, admin).withContext(st, i, admin)
+	v.RootDevice = compute.RootDevice(i, st)
 	v.DeviceProperties = compute.DeviceProperties(i)
 	host := instances.GetHost(st, i.HostID)
 	v.Simulated = host != nil && host.Driver == "fake"

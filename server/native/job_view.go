@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -69,6 +70,7 @@ func viewWholeSlot(st state.Reader, j *jobs.Job, s *jobs.Slot, admin bool) *api.
 		jobs.WishReplacement: "replacement"}[s.Wish]
 	c := j.Count(s.Group)
 	v.Extra = s.Index >= c.Slots && s.Index < c.Slots+c.Extra
+	v.Canary = isCanary(st, j, s)
 	for _, id := range s.Ports {
 		if port := networks.GetPort(st, id); port != nil {
 			for _, ip := range port.FixedIPs {
@@ -94,6 +96,29 @@ func viewWholeSlot(st state.Reader, j *jobs.Job, s *jobs.Slot, admin bool) *api.
 		v.Host = ins.Host
 	}
 	return v
+}
+
+// isCanary reports whether a slot has a version that others of its group get only after a promotion.
+func isCanary(st state.Reader, j *jobs.Job, s *jobs.Slot) bool {
+	d := jobs.CurrentDeployment(st, j)
+	if !d.Active() || s.Version != d.Version {
+		return false
+	}
+	if slices.Contains(d.Canaries, s.Group) {
+		return true
+	}
+	g := jobs.GetVersion(st, j.Key, d.Version).Group(s.Group)
+	if g == nil || !d.Gates(g) {
+		return false
+	}
+	// Of one more slot than there can be canaries, one has an older version, unless the group is new.
+	for index := range min(g.Update.Canary+1, j.Count(s.Group).Slots) {
+		other := jobs.GetSlot(st, j.Key, instances.SlotRef{Group: s.Group, Index: index})
+		if other != nil && other.Version != 0 && other.Version != d.Version {
+			return true
+		}
+	}
+	return false
 }
 
 func viewVersion(st state.Reader, caller policy.Caller, v *jobs.Version) *api.JobVersion {

@@ -39,6 +39,9 @@ type operationView struct {
 // hiddenError replaces internal errors in responses to users.
 const hiddenError = "internal error (an administrator can see the details)"
 
+// hiddenStepError replaces the error of a step that is not the operation's. Its kind is not recorded.
+const hiddenStepError = "failed (an administrator can see the details)"
+
 // viewOperation converts an operation. Only administrators see hosts and internal errors.
 func viewOperation(o *instances.Operation, admin bool) *operationView {
 	v := &operationView{History: []stepView{}, VIFEvents: viewVIFEvents(o.VIFEvents, admin), Operation: api.Operation{
@@ -65,10 +68,13 @@ func viewOperation(o *instances.Operation, admin bool) *operationView {
 	for _, s := range o.History {
 		step := stepView{StepRecord: api.StepRecord{Step: string(s.Step), Attempt: s.Attempt, Undo: s.Undo,
 			StartedAt: stamp(s.StartedAt), FinishedAt: stamp(s.FinishedAt), Error: s.Error}}
-		if admin {
+		switch {
+		case admin:
 			step.HostID = string(s.HostID)
-		} else if s.Error != "" {
-			step.Error = hiddenError
+		case s.Error == o.Error:
+			step.Error = v.Error
+		case s.Error != "":
+			step.Error = hiddenStepError
 		}
 		v.History = append(v.History, step)
 	}

@@ -26,6 +26,7 @@ var (
 	hostsQuery     = querySchema(paging + columnsView)
 	instancesQuery = querySchema(paging + columnsView +
 		`"flavor": {"type": "string"}, "host": {"type": "string"}, "name": {"type": "string"}, "project": {"type": "string"},
+		"host_down": {"type": "string", "enum": ["true", "false", ""]},
 		"all_projects": {"type": "string", "enum": ["true", "false", ""]},`)
 	operationsQuery = querySchema(paging +
 		`"instance": {"type": "string"}, "active": {"type": "string", "enum": ["true", "false", ""]},

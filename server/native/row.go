@@ -23,7 +23,8 @@ const (
 func instanceRow(st state.Reader, i *instances.Instance, admin bool) api.InstanceRow {
 	row := api.InstanceRow{ID: string(i.ID), Name: i.Name, ProjectID: string(i.ProjectID), State: string(i.VM),
 		Task: string(i.Task), Progress: i.Progress, Flavor: i.Flavor.Name, Zone: i.Zone, Locked: i.Locked,
-		Tags: list(i.Tags), Created: unixSeconds(i.CreatedAt)}
+		Tags: list(i.Tags), Created: unixSeconds(i.CreatedAt), HostDown: hostIsDown(st, i),
+		Launched: !i.LaunchedAt.IsZero()}
 	row.Addresses, row.Floating = addressesOf(st, i.ID)
 	if admin {
 		row.Host = i.Host
@@ -47,7 +48,7 @@ func addressesOf(st state.Reader, id structs.InstanceID) (all, floating []string
 // instanceRowEvents selects the events that can change the rows of a project's instances; "" is any project.
 func instanceRowEvents(project string) []event.Want {
 	return []event.Want{{Table: "instances", Project: project}, {Table: "ports", Project: project},
-		{Table: "external-devices", Project: project},
+		{Table: "external-devices", Project: project}, hostReachability,
 		{Table: "floating_ips"}} // administrators can attach those of other projects
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
+	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -29,6 +30,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/notification"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/problem"
+	"github.com/kilonova-cloud/kilonova/server/unpack"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -47,8 +49,10 @@ type Options struct {
 	Backups *backup.Service
 	// Volumes creates the volumes that get one disk of a backup. It is nil with an external Block Storage service.
 	Volumes *volume.Service
-	// Images copies images from other regions; nil with an external Glance.
+	// Images copies images from other regions, and stores unpacked ones; nil with an external Glance.
 	Images *image.Service
+	// Objects answers the routes of buckets; nil without the S3 API.
+	Objects *s3.Service
 	// Maintenance answers the routes of drains and of the rebalancer.
 	Maintenance *maintenance.Service
 	// ExternalNetworks says that an external Neutron has the ports of instances.
@@ -89,6 +93,7 @@ var ruleMetrics = policy.Define("kilonova:metrics:show", policy.Admin+" or (role
 type service struct {
 	opts    Options
 	search  searcher
+	uploads unpack.Uploads
 	network *network.Service // only decides who sees its resources
 }
 
@@ -104,6 +109,7 @@ func Services(o Options) []*httpapi.Service {
 		usageRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(),
+		s.bucketRoutes(), s.imageFileRoutes(),
 		s.rolloutRoutes(), s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
 		s.importRoutes(), s.exportRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes

@@ -153,6 +153,11 @@ func (l *line) addDependents(e *event.Event) {
 		}
 	}
 	if l.rows && l.tables["instances"] {
+		if nomadlike.ChangesReachability(*e) {
+			for i := range instances.InstancesOnHost(l.st, e.Entity.(*instances.Host).ID) {
+				l.add("instances", i.ID, func() (any, bool) { return l.instanceRow(i.ID, nil) })
+			}
+		}
 		now := e.Entity
 		if e.Deleted {
 			now = nil

@@ -1,11 +1,17 @@
 package native
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"net/http"
 	"net/netip"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/authority"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -24,6 +30,9 @@ func (s *service) vpnRoutes() []httpapi.Route {
 			Handler: func(r *httpapi.Request) (any, error) { return viewVPN(of(r).Show(r.Context(), r.Caller)) }},
 		{Method: http.MethodPost, Path: "/vpn", Rule: vpn.RuleCreate, Query: noQuery, Body: vpnSchema,
 			Status: http.StatusCreated, Handler: func(r *httpapi.Request) (any, error) { return createVPN(r, of(r)) }},
+		{Method: http.MethodPost, Path: "/vpn/profiles", Rule: authority.RuleIssue, Query: noQuery,
+			Body: schemaOf[api.VPNProfileRequest]("name"), Status: http.StatusCreated,
+			Handler: func(r *httpapi.Request) (any, error) { return createVPNProfile(r, of(r)) }},
 		{Method: http.MethodDelete, Path: "/vpn", Rule: vpn.RuleDelete, Query: noQuery, Status: http.StatusNoContent,
 			Handler: func(r *httpapi.Request) (any, error) { return nil, of(r).Delete(r.Context(), r.Caller) }},
 	}
@@ -41,9 +50,39 @@ func createVPN(r *httpapi.Request, s vpn.Service) (_ any, err error) {
 	return viewVPN(s.Create(r.Context(), r.Caller, spec))
 }
 
-func viewVPN(s vpn.Status, err error) (any, error) {
+// createVPNProfile makes the key on the server, because browsers offer no cryptography on plain HTTP.
+func createVPNProfile(r *httpapi.Request, s vpn.Service) (any, error) {
+	in, err := body.Decode[api.VPNProfileRequest](r)
 	if err != nil {
 		return nil, err
+	}
+	v, err := viewVPN(s.Show(r.Context(), r.Caller))
+	if err != nil {
+		return nil, err
+	}
+	if v.State == "invalid" {
+		return nil, httpapi.Conflict("the VPN is invalid: %s (want it deleted and created again)", v.Reason)
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	request := authority.Request{Name: in.Name, PublicKey: key.Public()}
+	issued, root, err := authority.Issue(r.Context(), r.Core, r.Caller, request)
+	if err != nil {
+		return nil, err
+	}
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	return api.VPNProfile{ID: issued.ID, Text: v.Profile(root, authority.PEM(issued.DER), string(keyPEM))}, nil
+}
+
+func viewVPN(s vpn.Status, err error) (api.VPN, error) {
+	if err != nil {
+		return api.VPN{}, err
 	}
 	v := api.VPN{State: s.State, Port: int(s.Endpoint.Port()), ServerName: vpn.Name, InstanceID: string(s.InstanceID),
 		NetworkID: string(s.NetworkID), Clients: s.Route.Destination.String(), CreatedAt: s.CreatedAt.Time(),

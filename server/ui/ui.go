@@ -56,6 +56,7 @@ type Services struct {
 	Image    bool `json:"image"`
 	Network  bool `json:"network"`
 	Volume   bool `json:"volume"`
+	Objects  bool `json:"objects"`
 }
 
 // Region is another region that the dashboard can show.

@@ -81,6 +81,7 @@ func Services(p Parts) []*httpapi.Service {
 	all = append(all, s3api.Services(p.S3)...)
 	all = append(all, placementapi.Services()...)
 	p.Native.ExternalNetworks = p.Network == nil
+	p.Native.Objects = p.S3.Service
 	p.Native.Images, p.Native.Volumes = p.Image, p.Volume
 	all = append(all, native.Services(p.Native)...)
 	all = append(all, native.RegionServices(p.Regions, p.BootstrapSecret)...)

@@ -23,11 +23,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/jobfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/admission"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
@@ -36,6 +38,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/aws/s3"
+	s3api "github.com/kilonova-cloud/kilonova/server/aws/s3/api"
 	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 	"github.com/kilonova-cloud/kilonova/server/compute"
@@ -113,7 +117,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	c.backups = backup.New(c.core, backup.Options{Targets: &backup.Targets{Own: []*target.Target{store},
 		Default: store.Name()}, Hosts: closedDisks{}})
 	c.services = apis.Services(apis.Parts{Core: c.core, Compute: computing, Image: images, Network: nets,
-		Volume:  storage,
+		Volume: storage, S3: s3api.Options{Service: c.objectService()},
 		Regions: regions, BootstrapSecret: "bootstrap",
 		Identity: &apis.Identity{Tokens: auth, Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
@@ -136,6 +140,13 @@ func newCloud(t *testing.T, overrides string) *cloud {
 	c.run("side", own)
 	c.run("side", foreign)
 	return c
+}
+
+func (c *cloud) objectService() *s3.Service {
+	store, err := objectstore.New(objectstore.Config{ID: "server-1", Dir: c.t.TempDir()}, c.core)
+	require.NoError(c.t, err)
+	limits := objects.Limits{ClusterObjects: -1, Buckets: -1, Objects: -1, Bytes: -1}
+	return s3.New(c.core, store, s3.Options{Limits: limits})
 }
 
 // addMachines adds a server, and hosts that answer all calls.

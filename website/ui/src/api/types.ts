@@ -257,6 +257,30 @@ export interface LostRestore {
   request_id: string;
 }
 
+/** Bucket is a bucket of the object storage. */
+export interface Bucket {
+  name: string;
+  project_id: string;
+  created_at: Time;
+}
+
+/** BucketObject is an object in a bucket. */
+export interface BucketObject {
+  key: string;
+  /** in bytes */
+  size: number;
+  modified_at: Time;
+}
+
+/** BucketPage has objects whose keys begin with a prefix, in the order of the keys. */
+export interface BucketPage {
+  objects: BucketObject[];
+  /** each stands for the keys that are equal up to the next slash */
+  folders: string[];
+  /** of the next page, if there is one */
+  marker?: string;
+}
+
 /** Capacity says how many more instances fit. The numbers are alternatives: they do not add up. */
 export interface Capacity {
   /** of the state that was counted */
@@ -402,6 +426,19 @@ export interface RDPConsole {
   port: number;
   /** what an RDP client sends first, to choose the guest */
   preconnection: string;
+}
+
+/** Distribution is a cloud image that `kilonova image create` knows by a short name. */
+export interface Distribution {
+  name: string;
+  /** the beginning of both URLs, which a mirror replaces */
+  root: string;
+  url: string;
+  sums_url: string;
+  disk_format: string;
+  min_disk_gib: number;
+  min_ram_mib: number;
+  properties: Record<string, string>;
 }
 
 /** DNSZone is a domain in which projects may publish the names of instances and floating IPs. */
@@ -902,6 +939,10 @@ export interface Instance {
   modify_index: number;
   /** DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out. */
   device_properties?: Record<string, string>;
+  /** HostDown says that its host is down or forced down, so that its states are only the last known ones. */
+  host_down?: boolean;
+  /** RootDevice is the name of its root disk, such as /dev/vda. Lists leave it out. */
+  root_device?: string;
   /** Simulated is set on a host of the fake driver, where no guest runs. Lists leave it out. */
   simulated?: boolean;
   /** Job is the job whose slot has the instance. Lists leave it out. */
@@ -1071,6 +1112,8 @@ export interface Slot {
   volumes?: Record<string, string>;
   /** for administrators */
   host?: string;
+  /** it has a version that is not promoted yet */
+  canary?: boolean;
 }
 
 /** JobVersion is a file that was submitted. */
@@ -1963,6 +2006,10 @@ export interface InstanceRow {
   created: number;
   /** the message for users, at most 200 bytes */
   fault: string;
+  /** Instance.HostDown */
+  host_down: boolean;
+  /** its build has succeeded */
+  launched: boolean;
 }
 
 /** HostRow is the short form of a host, for long lists. Its totals are what the scheduler can allocate. */
@@ -2224,4 +2271,17 @@ export interface VPNRequest {
   clients?: string;
   port?: number;
   key_name?: string;
+}
+
+/** VPNProfileRequest asks the servers for the profile of a new client. */
+export interface VPNProfileRequest {
+  /** of its certificate */
+  name: string;
+}
+
+/** VPNProfile is the configuration of an OpenVPN client. It has a private key, of which no copy is kept. */
+export interface VPNProfile {
+  /** of its certificate */
+  id: string;
+  text: string;
 }

@@ -1,0 +1,131 @@
+package native
+
+import (
+	"errors"
+	"io"
+	"mime"
+	"net/http"
+	"path"
+	"strconv"
+
+	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/server/aws/s3"
+	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
+)
+
+const objectsPerPage = 100
+
+var (
+	objectsQuery = onlyParameter(`"prefix": {"type": "string"}, "marker": {"type": "string"}`)
+	objectQuery  = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["key"],
+		"properties": {"key": {"type": "string", "minLength": 1}}}`)
+)
+
+// bucketRoutes offer the object storage to callers that have a token, and no key with which to sign for S3.
+// A key is a parameter, because clients and proxies clean paths.
+func (s *service) bucketRoutes() []httpapi.Route {
+	const bucket, object = "/buckets/{name}", "/buckets/{name}/object"
+	routes := []httpapi.Route{
+		{Method: http.MethodGet, Path: "/buckets", Rule: s3.RuleRead, Query: noQuery, Handler: s.listBuckets},
+		{Method: http.MethodPut, Path: bucket, Rule: s3.RuleManage, Query: noQuery, Status: http.StatusNoContent,
+			Handler: s.createBucket},
+		{Method: http.MethodDelete, Path: bucket, Rule: s3.RuleManage, Query: noQuery, Status: http.StatusNoContent,
+			Handler: s.deleteBucket},
+		{Method: http.MethodGet, Path: bucket + "/objects", Rule: s3.RuleRead, Query: objectsQuery,
+			Handler: s.listObjects},
+		{Method: http.MethodGet, Path: object, Rule: s3.RuleRead, Query: objectQuery, Raw: true, Handler: s.getObject},
+		{Method: http.MethodPut, Path: object, Rule: s3.RuleWrite, Query: objectQuery, Raw: true,
+			Status: http.StatusNoContent, Handler: s.putObject},
+		{Method: http.MethodDelete, Path: object, Rule: s3.RuleWrite, Query: objectQuery, Status: http.StatusNoContent,
+			Handler: s.deleteObject},
+	}
+	for i, route := range routes {
+		routes[i].Handler = func(r *httpapi.Request) (any, error) {
+			switch {
+			case r.Caller.ProjectID == "": // S3 relies on it: each of its keys belongs to a project
+				return nil, httpapi.Forbidden("buckets belong to projects (want a token for a project)")
+			case s.opts.Objects == nil:
+				return nil, httpapi.Conflict("this server has no object storage (want the setting server.s3.enabled)")
+			}
+			return route.Handler(r)
+		}
+	}
+	return routes
+}
+
+func (s *service) listBuckets(r *httpapi.Request) (any, error) {
+	found, err := s.opts.Objects.Buckets(r.Context(), r.Caller)
+	all := []api.Bucket{}
+	for _, b := range found {
+		all = append(all, api.Bucket{Name: b.Name, ProjectID: string(b.ProjectID), CreatedAt: stamp(b.CreatedAt)})
+	}
+	return map[string]any{"buckets": all}, err
+}
+
+func (s *service) createBucket(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Objects.CreateBucket(r.Context(), r.Caller, r.Vars["name"], objects.Properties{})
+}
+
+func (s *service) deleteBucket(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Objects.DeleteBucket(r.Context(), r.Caller, r.Vars["name"])
+}
+
+func (s *service) listObjects(r *httpapi.Request) (any, error) {
+	found, err := s.opts.Objects.List(r.Context(), r.Caller, r.Vars["name"], s3.Listing{
+		Prefix: r.Query().Get("prefix"), Delimiter: "/", After: r.Query().Get("marker"), Max: objectsPerPage})
+	if err != nil {
+		return nil, err
+	}
+	v := api.BucketPage{Objects: []api.BucketObject{}, Folders: list(found.Prefixes)}
+	for _, o := range found.Items {
+		v.Objects = append(v.Objects, api.BucketObject{Key: o.Key, Size: o.Size, ModifiedAt: stamp(o.Modified)})
+	}
+	if found.Truncated {
+		v.Marker = found.Last
+	}
+	return v, nil
+}
+
+func (s *service) getObject(r *httpapi.Request) (any, error) {
+	key := r.Query().Get("key")
+	data, size, err := s.opts.Objects.Open(r.Context(), r.Caller, r.Vars["name"], key)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = data.Close() }()
+	// An object shares its origin with the dashboard, so browsers must neither show nor run it.
+	h := r.Writer.Header()
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(key)}))
+	h.Set("Content-Length", strconv.FormatInt(size, 10))
+	r.Writer.WriteHeader(http.StatusOK)
+	_, _ = io.Copy(r.Writer, data) // the client sees a failure by the length
+	return httpapi.Written, nil
+}
+
+func (s *service) putObject(r *httpapi.Request) (any, error) {
+	if r.ContentLength < 0 {
+		return nil, httpapi.Statusf(http.StatusLengthRequired, "an object needs a Content-Length")
+	}
+	target := s3.Target{Path: s3.Path{Bucket: r.Vars["name"], Key: r.Query().Get("key")}}
+	target.If.Absent = r.Header.Get("If-None-Match") == "*"
+	if media := r.Header.Get("Content-Type"); media != "" {
+		target.Headers = []objects.Pair{{Key: "content-type", Value: media}}
+	}
+	return nil, receiveUpload(r, func(data io.Reader) error {
+		_, err := s.opts.Objects.Put(r.Context(), r.Caller, target, &s3.Body{Reader: data, Size: r.ContentLength})
+		if errors.Is(err, objects.ErrPrecondition) {
+			return httpapi.Statusf(http.StatusPreconditionFailed, "an object has this key already")
+		}
+		return err
+	})
+}
+
+func (s *service) deleteObject(r *httpapi.Request) (any, error) {
+	one := []objects.Deletion{{Key: r.Query().Get("key")}}
+	_, err := s.opts.Objects.Delete(r.Context(), r.Caller, r.Vars["name"], one) // only a condition fails for one key
+	return nil, err
+}

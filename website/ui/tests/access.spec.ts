@@ -1,5 +1,5 @@
 import { answer, audit, expect, press, test } from "./fixtures";
-import { copied, region, tab, visit } from "./steps";
+import { copied, expectOff, refused, region, tab, visit } from "./steps";
 
 test("an administrator sets up a project, in which a new user then works", async ({ page, open, cloud, browser }) => {
   const dialog = page.getByRole("dialog");
@@ -7,6 +7,7 @@ test("an administrator sets up a project, in which a new user then works", async
   await press(page, "Create role");
   await answer(page, "Create", { Name: "auditor" });
   await expect(page.getByRole("row", { name: /^auditor/ })).toBeVisible();
+  await expectOff(page, "Delete admin", /immutable/);
   await audit(page, "roles");
 
   await visit(page, "Flavors");
@@ -142,4 +143,29 @@ test("the copied commands of Access do what the buttons do", async ({ page, open
     await run(program, `Delete ${name}`, {});
   }
   expect(await cloud.sh("admin", "kilonova project list")).not.toContain("it's");
+});
+
+test("a member reads the flavors, and changes their password", async ({ page, open, cloud }) => {
+  await open("demo", "access/flavors?q=tiny");
+  await expect(page).toHaveURL(`${cloud.url}/ui/flavors?q=tiny`);
+  await expectOff(page, "Delete m1.tiny", /rule/);
+  await page.getByRole("banner").getByRole("button", { name: "demo" }).last().click();
+  await press(page, "Change password…");
+  const password = "pässword 2";
+  await refused(
+    page,
+    "Change",
+    { "Current password": "wrong", "New password": password, "New password again": "other" },
+    "differ",
+  );
+  await refused(page, "Change", { "New password again": password }, "The current password is wrong");
+  expect(await copied(page, "kilonova")).toBe("kilonova user password");
+  await expect(page.getByRole("button", { name: "curl" })).toHaveCount(0);
+  await audit(page, "password");
+  await page.getByLabel("Current password").fill("kilonova");
+  await press(page, "Change");
+  await expect(page.getByRole("dialog", { name: "Change your password" })).toBeHidden();
+  await refused(page, "Log in", { Password: "kilonova" }, "wrong");
+  await answer(page, "Log in", { Password: password });
+  await expect(page.getByRole("banner").getByRole("status")).toContainText("live");
 });

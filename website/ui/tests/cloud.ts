@@ -59,6 +59,20 @@ export class Cloud {
     return () => end(this.simulator, "SIGKILL");
   }
 
+  /** Starts an agent named joined with a join token. */
+  async joinHost(token: string) {
+    const file = join(this.dir, "joined.hcl");
+    writeFileSync(file, `client { drivers = ["fake"] }`);
+    const own = ["-bind", this.ip.replace(/1$/, "2"), "-data-dir", join(this.dir, "joined"), "-config", file];
+    this.simulator = spawn(program, ["agent", "-name", "joined", "-join", token, ...own]);
+    await this.read(this.simulator, "registered");
+  }
+
+  /** Creates the user rita, who may only read in the project demo. */
+  async addReader() {
+    await this.sh("admin", "echo kilonova | kilonova user create -password-stdin -project demo -role reader rita");
+  }
+
   /** Waits until a process has printed a text. */
   private read(child: ChildProcess, text: string) {
     this.output = "";

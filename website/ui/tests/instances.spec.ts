@@ -41,6 +41,9 @@ test("one click leads from a red row to the reasons and to what would fit", asyn
   await expect(why).toContainText("PlacementCapacity 3");
   await expect(why).toContainText("What would fit now: m1.tiny");
   await expect(page.locator("body")).not.toContainText("host-1");
+  await expect(page.getByRole("listitem").filter({ hasText: "No valid host was found." })).toBeVisible();
+  await expect(page.getByRole("main").getByRole("button").first()).toHaveText("Delete");
+  await expect(page.getByRole("button", { name: /Stop|Rescue|reboot/, includeHidden: true })).toHaveCount(0);
   await audit(page, "instance-failed");
   await press(page, "Dismiss big: create failed");
   await expect(page.getByRole("list", { name: "Tasks" })).toBeEmpty();

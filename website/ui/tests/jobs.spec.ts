@@ -1,5 +1,5 @@
 import { answer, audit, expect, press, test } from "./fixtures";
-import { choose, copied, file, row, tab, visit } from "./steps";
+import { choose, copied, file, row, tab, tasks, visit } from "./steps";
 
 const shop = (flavor: string) => `variable "release" { default = "1" }
 job "shop" {
@@ -47,10 +47,16 @@ test("a job goes from its file to promotion and revert", async ({ page, open, cl
   await audit(page, "job-file");
   await press(page, "Run shop");
   await slowly(deployment).toContainText("waits for your promotion of web");
+  await expect(page.getByText("2 of 2 available, 1 canary")).toBeVisible();
+  await expect(row(page, /available canary/)).toHaveCount(1);
+  await expect(tasks(page)).toContainText("shop: version 2 waits for its promotion");
+  await page.reload();
+  await expect(tasks(page)).toContainText("shop: version 2 waits for its promotion");
   await audit(page, "job-waiting");
   await press(page, "Promote");
   await answer(page, "Promote");
   await slowly(deployment).toBeHidden();
+  await expect(tasks(page)).toContainText("shop: version 2 is deployed");
   await expect(row(page, /shop-web-\d available 2/)).toHaveCount(2);
 
   await tab(page, "Versions");
@@ -61,6 +67,7 @@ test("a job goes from its file to promotion and revert", async ({ page, open, cl
   await press(page, "Fail");
   await answer(page, "Fail");
   await slowly(row(page, /^4 copy of 2 successful/)).toBeVisible();
+  await expect(tasks(page)).toContainText("shop: version 3 has failed");
   await audit(page, "job-versions");
 
   await tab(page, "Slots");

@@ -16,6 +16,7 @@ test("an administrator sees what uses a flavor, and stops another project's job"
     .getByRole("link")
     .click();
   await expect(page.getByRole("link", { name: "shop-web-0" })).toBeVisible();
+  expect(await cloud.sh("admin", "kilonova job status -project demo shop")).toContain("shop-web-0");
   await press(page, "Stop");
   expect(await copied(page, "kilonova")).toContain("-project=");
   await answer(page, "Stop");

@@ -188,8 +188,8 @@ test("an upload that is refused or cancelled leaves no image", async ({ page, op
 
   await press(page, "Upload an image");
   const chooser = page.getByLabel("File", { exact: true });
-  await chooser.setInputFiles(file("disk.raw", Buffer.from([0x1f, 0x8b, 8, 0])));
-  await expect(chooser).toHaveJSProperty("validationMessage", "This file is packed with gzip. Unpack it first.");
+  await chooser.setInputFiles(file("disk.raw", "PK\x03\x04"));
+  await expect.poll(() => chooser.evaluate((input) => input.validationMessage)).toContain("do not unpack zip");
   await press(page, "Cancel");
 
   await upload(page, "slow.raw", disk);

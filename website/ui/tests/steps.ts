@@ -1,7 +1,8 @@
 // Steps that the tests of several pages take.
 import { generateKeyPairSync } from "node:crypto";
+import { readFileSync } from "node:fs";
 import type { Locator, Page } from "@playwright/test";
-import { press } from "./fixtures";
+import { expect, press } from "./fixtures";
 
 /** Follows a link in the list of pages. */
 export const visit = (page: Page, name: string) =>
@@ -44,3 +45,28 @@ export function publicKey(): string {
   const raw = generateKeyPairSync("ed25519").publicKey.export({ type: "spki", format: "der" }).subarray(-32);
   return `ssh-ed25519 ${Buffer.concat([Buffer.from("\0\0\0\x0bssh-ed25519\0\0\0\x20"), raw]).toString("base64")} ada`;
 }
+
+/** Finds a button also in a closed menu. */
+export const button = (within: Page | Locator, name: string) =>
+  within.getByRole("button", { name, exact: true, includeHidden: true });
+
+export async function expectOff(within: Page | Locator, name: string, reason: RegExp) {
+  await expect(button(within, name)).toHaveAttribute("title", reason);
+  await expect(button(within, name)).toBeDisabled();
+}
+
+/** Fills the open dialog and presses its button, after which it must show a message. */
+export async function refused(page: Page, verb: string, fields: Record<string, string>, message: string | RegExp) {
+  const dialog = page.getByRole("dialog");
+  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value);
+  await press(dialog, verb);
+  await expect(dialog.getByRole("alert")).toContainText(message);
+}
+
+/** Clicks something, and returns the file that the browser saves. */
+export async function downloaded(page: Page, control: Locator) {
+  const [download] = await Promise.all([page.waitForEvent("download"), control.click()]);
+  return { name: download.suggestedFilename(), text: readFileSync(await download.path(), "utf8") };
+}
+
+export const tasks = (page: Page) => page.getByRole("list", { name: "Tasks" });

@@ -16,6 +16,8 @@ export interface ApiRequest {
   /** Replaces the service's usual microversion. */
   version?: string;
   signal?: AbortSignal;
+  /** A 401 may mean a wrong password in the body, so it does not end the session. */
+  checksPassword?: boolean;
 }
 
 /** The API's own sentence, with the id by which an operator finds the request in the logs. */
@@ -75,7 +77,7 @@ export async function respond(request: ApiRequest, root = apiRoot()): Promise<Re
     throw signal?.aborted ? error : unreachable();
   });
   if (response.ok) return response;
-  if (response.status === 401 && root.startsWith(ownRoot)) expired.value = true;
+  if (response.status === 401 && root.startsWith(ownRoot) && !request.checksPassword) expired.value = true;
   throw errorOf(response.status, await response.text(), response.headers.get("X-Openstack-Request-Id"));
 }
 

@@ -25,6 +25,9 @@ export interface Image extends Named {
   disk_format: string | null;
   min_ram: number;
   min_disk: number;
+  protected: boolean;
+  /** Of a snapshot. */
+  instance_uuid?: string;
   created_at: string;
 }
 
@@ -35,6 +38,7 @@ export interface Network extends Named {
   "router:external": boolean;
   subnets: string[];
   mtu: number;
+  dns_domain?: string;
 }
 
 export interface Port extends Named {
@@ -81,6 +85,17 @@ export const flavors = async () =>
   );
 
 export const images = async () => (me().services.image ? list<Image>(`${image}/images?limit=1000`, "images") : []);
+
+/** The image that a form begins with: the wanted one, or else a public one. Snapshots come last. */
+export function defaultImage(all: Image[], wanted: string | null): Image | undefined {
+  const plain = all.filter(({ instance_uuid }) => !instance_uuid);
+  const isPublic = ({ visibility }: Image) => visibility === "public";
+  return all.find(({ id }) => id === wanted) ?? plain.find(isPublic) ?? plain[0] ?? all[0];
+}
+
+/** The GiB that a disk needs for an image. */
+export const leastDisk = ({ min_disk, virtual_size, size }: Image) =>
+  Math.max(1, min_disk, Math.ceil((virtual_size ?? size ?? 0) / 2 ** 30));
 
 export const keypairs = async () =>
   (await list<{ keypair: Keypair }>(`${compute}/os-keypairs`, "keypairs")).map((item) => item.keypair);

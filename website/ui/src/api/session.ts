@@ -17,7 +17,7 @@ export interface Session {
   expires_at: string;
   auth_url: string;
   version: string;
-  services: Record<"identity" | "image" | "network" | "volume", boolean>;
+  services: Record<"identity" | "image" | "network" | "volume" | "objects", boolean>;
   other_regions?: { name: string; url: string; services: Session["services"] }[];
 }
 

@@ -1,4 +1,4 @@
-import { type Change, operands, perform } from "../api/change";
+import { type Change, operands } from "../api/change";
 import { list, send } from "../api/http";
 import { compute, type Flavor } from "../api/openstack";
 import { deletion, orDelete, post } from "../api/rest";
@@ -60,10 +60,9 @@ const create = () =>
       </>
     ),
     change: creation,
-    run: (change, values) => {
+    mistake: (values) => {
       const bad = linesOf(values.text("specs")).find((spec) => spec.indexOf("=") < 1);
-      if (bad) throw new Error(`The extra spec “${bad}” is not KEY=VALUE.`);
-      return perform(change);
+      return bad && `The extra spec “${bad}” is not KEY=VALUE.`;
     },
   });
 

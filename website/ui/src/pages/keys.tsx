@@ -1,6 +1,6 @@
 // The user's public ssh keys.
 
-import { type Change, operands, perform } from "../api/change";
+import { type Change, operands } from "../api/change";
 import { compute, keypairs } from "../api/openstack";
 import { deletion, post } from "../api/rest";
 import { useLoad } from "../live/load";
@@ -52,11 +52,7 @@ const add = () =>
       </>
     ),
     change: addition,
-    run: (change, values) => {
-      const reason = refusal(keyOf(values));
-      if (reason) throw new Error(reason);
-      return perform(change);
-    },
+    mistake: (values) => refusal(keyOf(values)),
   });
 
 const remove = (name: string) =>

@@ -24,9 +24,8 @@ export function applyTheme(theme = localStorage.getItem("theme") ?? "") {
 }
 
 function Header() {
-  const { user, project, projects, region, version } = me();
-  const busy =
-    notes.value.some(({ needsSession }) => needsSession) && "Wait for the upload, or cancel it under Images.";
+  const { user, project, projects, region, version, services } = me();
+  const busy = notes.value.some(({ needsSession }) => needsSession) && "Wait for the upload, or cancel it.";
   return (
     <header>
       <a class="brand" href={href()}>
@@ -65,6 +64,11 @@ function Header() {
           </Button>
         ))}
         <hr />
+        {services.identity && (
+          <Button off={busy} onClick={async () => (await import("./password")).askPassword()}>
+            Change password…
+          </Button>
+        )}
         <Button onClick={showKeys}>Keyboard</Button>
         <a href="/ui/licenses.txt" target="_blank" rel="noopener">
           Licenses

@@ -1,14 +1,16 @@
 // The bar at the bottom: what is under way for the user, and failures until they are dismissed.
+
 import { useEffect } from "preact/hooks";
 import { list } from "../api/http";
 import { me } from "../api/session";
-import type { InstanceRow, Operation } from "../api/types";
+import type { Deployment, InstanceRow, Operation } from "../api/types";
 import { duration, millis, words } from "../format";
 import { listen } from "../live/connection";
 import { instances } from "../live/rows";
 import { href } from "../router";
 import { Button } from "../widgets/button";
 import { State } from "../widgets/state";
+import { noteDeployment, readDeployments } from "./deployments";
 import { dismiss, type Note, notes, post } from "./notes";
 
 /** The names of instances with running operations, which outlast a delete. */
@@ -40,17 +42,19 @@ async function readRunning() {
 
 const shown = 3;
 
-const urgency = ({ cancel, tone }: Note) => (cancel ? 2 : Number(tone === "bad"));
+const urgencies: Record<string, number> = { bad: 1, good: -1 };
+const urgency = ({ cancel, tone }: Note) => (cancel ? 2 : (urgencies[tone] ?? 0));
 
 export function Tasks() {
   useEffect(
     () =>
       listen((message) => {
-        if (message.type === "open" && message.fresh) readRunning().catch(() => {});
+        if (message.type === "open" && message.fresh) void Promise.allSettled([readRunning(), readDeployments()]);
         if (message.type !== "commit") return;
         const changed = message.events.filter(({ table }) => table === "instances");
         const rows = new Map(changed.map(({ entity }) => [entity.id, entity as unknown as InstanceRow]));
         for (const { table, deleted, entity } of message.events) {
+          if (table === "job_deployments") noteDeployment(entity as unknown as Deployment, deleted);
           if (table === "operations" && !deleted) note(entity as unknown as Operation, rows.get(entity.instance_id));
         }
       }),

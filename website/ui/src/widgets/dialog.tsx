@@ -79,6 +79,8 @@ export interface Question {
   dependents?: ComponentChildren;
   /** Must be typed to confirm; for many things at once, or a host. */
   confirm?: string;
+  /** Says what is wrong with the values, in which case nothing is sent. */
+  mistake?: (values: Values) => string | false | undefined;
   /** Is also called with incomplete values, for "Copy as". */
   change: (values: Values) => Change;
   /** Replaces perform. */
@@ -90,7 +92,7 @@ export interface Question {
 /** Opens a form for a change. After an error it stays open, with what was typed. */
 export const ask = (question: Question) => show(question.title, <Form {...question} />);
 
-function Form({ verb, danger, body, dependents, confirm, change, run = perform, done }: Question) {
+function Form({ verb, danger, body, dependents, confirm, mistake, change, run = perform, done }: Question) {
   const ref = useRef<HTMLFormElement>(null);
   const [values, setValues] = useState(new Values());
   const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({});
@@ -102,6 +104,8 @@ function Form({ verb, danger, body, dependents, confirm, change, run = perform, 
     setState({ busy: true });
     try {
       if (confirm && read().text("confirm") !== confirm) throw new Error(`Type ${confirm} to confirm.`);
+      const wrong = mistake?.(read());
+      if (wrong) throw new Error(wrong);
       const answers = await run(change(read()), read());
       if (ref.current) closeDialog(); // else the user has closed it, and may have opened another
       done?.(answers);

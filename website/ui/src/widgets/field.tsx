@@ -95,11 +95,12 @@ export class Values {
   number = (name: string) => Number(this.text(name));
   checked = (name: string) => this.data.has(name);
 
-  file(name: string): File | undefined {
-    const value = this.data.get(name);
-    return value instanceof File && value.name ? value : undefined;
-  }
+  files = (name: string) =>
+    this.data.getAll(name).filter((value): value is File => value instanceof File && !!value.name);
 }
+
+/** Splits a list, by default at spaces and commas. */
+export const wordsOf = (text: string, separator = /[\s,]+/) => text.trim().split(separator).filter(Boolean);
 
 /** Without empty lines, and without spaces at the ends and around the first "=". */
 export const linesOf = (text: string) =>

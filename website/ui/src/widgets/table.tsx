@@ -5,8 +5,8 @@ import { parameter, setParameter } from "../router";
 import { Button } from "./button";
 import { Empty } from "./page";
 
-/** The field that "/" goes to. Its text is the parameter q of the URL. */
-export const Filter = ({ hint = "Filter" }: { hint?: string }) => (
+/** The field that "/" goes to. Its text is the parameter q of the URL. Typing clears the parameter resets. */
+export const Filter = ({ hint = "Filter", resets }: { hint?: string; resets?: string }) => (
   <input
     id="filter"
     type="search"
@@ -15,7 +15,10 @@ export const Filter = ({ hint = "Filter" }: { hint?: string }) => (
     autocomplete="off"
     spellcheck={false}
     value={parameter("q")}
-    onInput={({ currentTarget }) => setParameter("q", currentTarget.value)}
+    onInput={({ currentTarget }) => {
+      if (resets) setParameter(resets, "");
+      setParameter("q", currentTarget.value);
+    }}
   />
 );
 

@@ -12,7 +12,11 @@ export interface Item extends Named {
   domain_id: string | null;
   enabled?: boolean;
   email?: string;
+  options?: { immutable?: boolean };
 }
+
+/** Says why the API refuses to change or delete a role or project, if it does. */
+export const immutable = ({ name, options }: Item) => !!options?.immutable && `${name} has the option immutable.`;
 
 export const pathOf = (kind: Kind, id?: string) => `${identity}/${kind}s${id ? `/${encodeURIComponent(id)}` : ""}`;
 

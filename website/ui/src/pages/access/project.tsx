@@ -11,7 +11,7 @@ import { Select } from "../../widgets/field";
 import { Await, Card, Empty, Page } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
-import { enabling, granting, type Item, listOf, optionsOf, pathOf } from "./identity";
+import { enabling, granting, type Item, immutable, listOf, optionsOf, pathOf } from "./identity";
 import { DeleteProject } from "./projects";
 import { Quotas } from "./quotas";
 import { RoleField } from "./roles";
@@ -108,7 +108,7 @@ export function ProjectPage({ id }: { id: string }) {
         <>
           <Button
             rule="identity:update_project"
-            off={id === projectId() && "You are logged in to this project."}
+            off={id === projectId() ? "You are logged in to this project." : immutable(project)}
             onClick={() => perform(enabling("project", id, !project.enabled))}
           >
             {project.enabled ? "Disable" : "Enable"}

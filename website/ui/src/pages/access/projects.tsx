@@ -11,7 +11,7 @@ import { Resources } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
-import { creation, deletion, type Item, labelOf, listOf } from "./identity";
+import { creation, deletion, type Item, immutable, labelOf, listOf } from "./identity";
 
 const create = () =>
   ask({
@@ -73,7 +73,7 @@ export const DeleteProject = ({ project }: { project: Item }) => (
   <Button
     rule="identity:delete_project"
     label={`Delete ${project.name}`}
-    off={project.id === projectId() && "You are logged in to this project."}
+    off={project.id === projectId() ? "You are logged in to this project." : immutable(project)}
     onClick={() => remove(project)}
   >
     Delete…

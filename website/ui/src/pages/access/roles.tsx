@@ -4,7 +4,7 @@ import { ask } from "../../widgets/dialog";
 import { Input, Select } from "../../widgets/field";
 import { Await, Empty } from "../../widgets/page";
 import { Table } from "../../widgets/table";
-import { creation, deletion, type Item, listOf, optionsOf } from "./identity";
+import { creation, deletion, type Item, immutable, listOf, optionsOf } from "./identity";
 
 /** What the default policy gives these roles. */
 const meanings = new Map([
@@ -71,7 +71,12 @@ export const Roles = () => (
           Name: ({ name }) => name,
           Description: ({ name, description }) => description || meanings.get(name),
           Actions: (role) => (
-            <Button rule="identity:delete_role" label={`Delete ${role.name}`} onClick={() => remove(role)}>
+            <Button
+              rule="identity:delete_role"
+              off={immutable(role)}
+              label={`Delete ${role.name}`}
+              onClick={() => remove(role)}
+            >
               Delete…
             </Button>
           ),

@@ -1,15 +1,13 @@
 import type { ComponentChildren } from "preact";
 import { query } from "../../api/http";
-import { me } from "../../api/session";
-import { href, parameter, setParameter } from "../../router";
+import { href } from "../../router";
 import { Button } from "../../widgets/button";
 import { Await, Empty, Page, Tabs } from "../../widgets/page";
+import { AllProjects, isEverywhere } from "../../widgets/projects";
 import { Filter } from "../../widgets/table";
 import { BackupTable, useBackups } from "./list";
 import { readPolicies, usePolicies } from "./overdue";
 import { askSet, Policies, setRule } from "./policies";
-
-const isEverywhere = () => me().admin && parameter("projects") === "all";
 
 function Frame({
   title,
@@ -25,16 +23,7 @@ function Frame({
   const tools = (
     <>
       <Filter />
-      {me().admin && (
-        <label class="check">
-          <input
-            type="checkbox"
-            checked={everywhere}
-            onChange={() => setParameter("projects", everywhere ? "" : "all")}
-          />{" "}
-          All projects
-        </label>
-      )}
+      <AllProjects />
       {action}
     </>
   );

@@ -1,4 +1,5 @@
 // All hosts as a map or a table, and the chosen one.
+
 import type { ComponentChildren } from "preact";
 import { type Flavor, flavors } from "../../api/openstack";
 import type { HostRow } from "../../api/types";
@@ -14,6 +15,7 @@ import { Filter, Table } from "../../widgets/table";
 import { maxMeasured, measured, usageTable, useUsage } from "../usage/data";
 import { percent, shareOf, stateOf } from "./claims";
 import { HostDetails } from "./host";
+import { AddHost, joinRule } from "./join";
 import { type Group, HostMap } from "./map";
 
 interface Measure {
@@ -159,8 +161,17 @@ function Hosts({ all, chosen, room }: { all: HostRow[]; chosen?: string; room?: 
 export default function HostPages({ path: [chosen] }: { path: string[] }) {
   const sizes = useLoad(flavors).data ?? [];
   const room = sizes.find(({ name }) => name === parameter("room"));
+  if (chosen === "new") return <AddHost />;
+  const tools = (
+    <>
+      <Filter hint="Name, zone or state" />
+      <Button look="primary" rule={joinRule} onClick={() => go(href("hosts", "new"))}>
+        Add a host
+      </Button>
+    </>
+  );
   return (
-    <Page title="Hosts" tools={<Filter hint="Name, zone or state" />}>
+    <Page title="Hosts" tools={tools}>
       <div class="choices">
         <Choice label="View" name="view" options={Object.entries({ "": "map", table: "table" })} />
         {parameter("view") !== "table" && (

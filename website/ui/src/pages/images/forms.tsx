@@ -1,15 +1,21 @@
 import { type Change, operands, option } from "../../api/change";
-import { send } from "../../api/http";
+import { list, send } from "../../api/http";
 import { type Image, image } from "../../api/openstack";
-import { deletion, orDelete, post } from "../../api/rest";
+import { orDelete, post } from "../../api/rest";
 import { forbidden } from "../../api/session";
-import { ask, askDelete } from "../../widgets/dialog";
-import { Input, Select, type Values } from "../../widgets/field";
-import { Uses } from "../../widgets/inventory";
+import type { Distribution } from "../../api/types";
+import { gibibytes, mebibytes } from "../../format";
+import { ask } from "../../widgets/dialog";
+import { Check, Input, type Option, Select, type Values } from "../../widgets/field";
 import { formatOf, formatOfName, formats } from "./format";
 import { upload } from "./upload";
 
 const path = `${image}/images`;
+
+/** The format of an upload whose disk the server unpacks and identifies. */
+const packed = { id: "packed", name: "compressed, or in an archive" };
+const packedSuffix = /(\.(gz|xz|bz2|zst|tar|tgz|ova))+$/i;
+const noZip = "The servers do not unpack zip. Extract the disk first, or use kilonova image create.";
 
 type Typed = { currentTarget: HTMLInputElement };
 
@@ -18,7 +24,7 @@ function suggest({ form }: HTMLInputElement, fileName: string, format?: string) 
   if (!form) return;
   const name = form.elements.namedItem("name") as HTMLInputElement;
   if (name.value === (name.dataset.suggested ?? "")) {
-    name.dataset.suggested = fileName.replace(/\.[a-z]\w*$/i, "");
+    name.dataset.suggested = fileName.replace(packedSuffix, "").replace(/\.[a-z]\w*$/i, "");
     name.value = name.dataset.suggested;
   }
   if (format) (form.elements.namedItem("format") as HTMLSelectElement).value = format;
@@ -29,24 +35,25 @@ async function chooseFile({ currentTarget: input }: Typed) {
   const file = input.files?.[0];
   if (!file) return;
   const format = await formatOf(file);
-  const packed = !formats.includes(format);
-  const mistake = packed ? `This file is packed with ${format}. Unpack it first.` : "";
+  const mistake = format === "zip" ? noZip : "";
   input.setCustomValidity(file.size === 0 ? "This file is empty." : mistake);
-  if (input.reportValidity()) suggest(input, file.name, format);
+  if (input.reportValidity()) suggest(input, file.name, formats.includes(format) ? format : packed.id);
 }
+
+const fileNameOf = (url: string) => url.split(/[?#]/)[0]?.split("/").at(-1) ?? "";
 
 function typeURL({ currentTarget: input }: Typed) {
-  const fileName = input.value.split(/[?#]/)[0]?.split("/").at(-1) ?? "";
-  const packed = /\.(gz|xz|bz2|zst|zip|tar)$/i.test(fileName);
-  input.setCustomValidity(packed ? "The servers unpack nothing. Use the URL of the disk itself." : "");
-  suggest(input, fileName, formatOfName(fileName));
+  const fileName = fileNameOf(input.value);
+  input.setCustomValidity(/\.zip$/i.test(fileName) ? noZip : "");
+  const format = /\.ova$/i.test(fileName) ? "vmdk" : formatOfName(fileName.replace(packedSuffix, ""));
+  suggest(input, fileName, format);
 }
 
-const Details = () => (
+const Details = ({ options = formats }: { options?: Option[] }) => (
   <>
     <div class="pair">
       <Input label="Name" name="name" maxLength={255} required />
-      <Select label="Format" name="format" options={formats} />
+      <Select label="Format" name="format" options={options} />
     </div>
     <details>
       <summary>What it needs of a flavor</summary>
@@ -59,18 +66,21 @@ const Details = () => (
 );
 
 /** Creates the record of an image. source is the file or URL for the commands. */
-function creation(values: Values, source: string, openstackFlags: string[]): Change {
+function creation(values: Values, source: string, openstackFlags: string[], kilonovaFlags: string[] = []): Change {
   const name = values.text("name");
-  const [disk_format, min_ram, min_disk] = [values.text("format"), values.number("ram"), values.number("disk")];
+  const format = values.text("format") === packed.id ? undefined : values.text("format");
+  const [min_ram, min_disk] = [values.number("ram"), values.number("disk")];
   const flags = (dash: string) => [
-    `${dash}disk-format=${disk_format}`,
+    ...option(`${dash}disk-format`, format),
     ...option(`${dash}min-ram`, min_ram),
     ...option(`${dash}min-disk`, min_disk),
   ];
   return {
-    requests: [post(path, { name, disk_format, container_format: "bare", visibility: "private", min_ram, min_disk })],
-    kilonova: [["image", "create", flags("-"), operands(name, source)]],
-    openstack: [["image", "create", "--private", flags("--"), openstackFlags, operands(name)]],
+    requests: [
+      post(path, { name, disk_format: format, container_format: "bare", visibility: "private", min_ram, min_disk }),
+    ],
+    kilonova: [["image", "create", flags("-"), kilonovaFlags, operands(name, source)]],
+    openstack: format ? [["image", "create", "--private", flags("--"), openstackFlags, operands(name)]] : undefined,
   };
 }
 
@@ -84,22 +94,33 @@ export const askUpload = () =>
           label="File"
           name="file"
           type="file"
-          hint="Keep this tab open until the upload has ended."
+          hint="A disk, also with gzip, xz, bzip2 or zstd, or in a tar or OVA. Keep this tab open until the upload has ended."
           onChange={chooseFile}
           required
         />
-        <Details />
+        <Details options={[...formats, packed]} />
       </>
     ),
     change: (values) => {
-      const file = values.file("file");
+      const [file] = values.files("file");
       const source = `./${file?.name ?? "FILE"}`;
       return {
         ...creation(values, source, [`--file=${source}`]),
-        follow: async ([created]) => void (file && upload(created as Image, file)),
+        follow: async ([created]) => void (file && upload(created as Image, file, values.text("format") === packed.id)),
       };
     },
   });
+
+/** Returns the URL with which web-download unpacks and verifies a file. */
+const unpacking = (url: string, checksum: string) =>
+  `${url.split("#")[0]}#unpack${checksum && `&checksum=${encodeURIComponent(checksum)}`}`;
+
+const importFrom =
+  (uri: string) =>
+  ([created]: unknown[]) => {
+    const own = `${path}/${(created as Image).id}`;
+    return orDelete(own, () => send(post(`${own}/import`, { method: { name: "web-download", uri } })));
+  };
 
 export const askImport = () =>
   ask({
@@ -112,27 +133,86 @@ export const askImport = () =>
           name="url"
           type="url"
           placeholder="https://example.org/debian.qcow2"
-          hint="A server downloads it, so you can close this tab."
+          hint="A server downloads and unpacks it, so you can close this tab."
           onInput={typeURL}
           required
+        />
+        <Input
+          label="Checksum"
+          name="checksum"
+          hint="Optional: the sum of the download, or the URL of a list such as SHA256SUMS."
         />
         <Details />
       </>
     ),
     change: (values) => {
-      const uri = values.text("url");
-      const change = creation(values, uri, []);
+      const url = values.text("url");
+      const checksum = values.text("checksum").trim();
+      const uri = checksum || packedSuffix.test(fileNameOf(url)) ? unpacking(url, checksum) : url;
+      const change = creation(values, url, [], option("-checksum", checksum));
       const download = ["image", "import", "--method=web-download", `--uri=${uri}`, operands(values.text("name"))];
-      return {
-        ...change,
-        openstack: [...(change.openstack ?? []), download],
-        follow: ([created]) => {
-          const own = `${path}/${(created as Image).id}`;
-          return orDelete(own, () => send(post(`${own}/import`, { method: { name: "web-download", uri } })));
-        },
-      };
+      return { ...change, openstack: [...(change.openstack ?? []), download], follow: importFrom(uri) };
     },
   });
+
+function fetching(values: Values, chosen?: Distribution): Change {
+  if (!chosen) return { requests: [] };
+  const name = values.text("name") || chosen.name;
+  const mirror = values.text("mirror");
+  const at = (url: string) => (mirror || chosen.root).replace(/\/+$/, "") + url.slice(chosen.root.length);
+  const record = {
+    ...chosen.properties,
+    name,
+    disk_format: chosen.disk_format,
+    container_format: "bare",
+    visibility: values.checked("public") ? "public" : "private",
+    min_ram: chosen.min_ram_mib,
+    min_disk: chosen.min_disk_gib,
+  };
+  return {
+    requests: [post(path, record)],
+    follow: importFrom(unpacking(at(chosen.url), at(chosen.sums_url))),
+    kilonova: [
+      [
+        "image",
+        "create",
+        option("-mirror", mirror),
+        values.checked("public") && "-public",
+        name === chosen.name ? name : operands(name, chosen.name),
+      ],
+    ],
+  };
+}
+
+const needsOf = ({ min_ram_mib, min_disk_gib, properties }: Distribution) =>
+  `Instances need a key, ${mebibytes(min_ram_mib)} of memory and ${gibibytes(min_disk_gib)} of disk. Log in as ${properties.os_admin_user}.`;
+
+export async function askDistribution() {
+  const all = await list<Distribution>("/v1/distributions", "distributions");
+  const chosenIn = (values: Values) => all.find(({ name }) => name === values.text("distribution"));
+  ask({
+    title: "Add a distribution",
+    verb: "Add",
+    body: (values) => {
+      const chosen = chosenIn(values);
+      return (
+        <>
+          <p>A server downloads its newest cloud image for x86-64, and compares the checksum.</p>
+          <Select
+            label="Distribution"
+            name="distribution"
+            options={all.map(({ name }) => name)}
+            hint={chosen && needsOf(chosen)}
+          />
+          <Input label="Name" name="name" maxLength={255} placeholder={chosen?.name} />
+          <Input label="Mirror" name="mirror" type="url" placeholder={chosen?.root} />
+          {!forbidden("publicize_image") && <Check label="Let all projects use it" name="public" />}
+        </>
+      );
+    },
+    change: (values) => fetching(values, chosenIn(values)),
+  });
+}
 
 const visibilities = [
   { id: "private", name: "Private: only its project" },
@@ -161,11 +241,3 @@ export const askVisibility = ({ id, name, visibility }: Image) =>
       };
     },
   });
-
-export const askRemove = ({ id, name }: Image) =>
-  askDelete(
-    `the image ${name || id}`,
-    deletion(path, id, "image"),
-    "Its data is lost. Instances that were made from it keep running.",
-    <Uses kind="image" id={id} />,
-  );

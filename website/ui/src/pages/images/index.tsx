@@ -7,7 +7,8 @@ import { Button, Menu } from "../../widgets/button";
 import { Await, Empty, Page } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Filter, Table } from "../../widgets/table";
-import { askImport, askRemove, askUpload, askVisibility } from "./forms";
+import { askDistribution, askImport, askUpload, askVisibility } from "./forms";
+import { askRemove } from "./remove";
 import { uploads } from "./upload";
 
 type Row = Image & { os_glance_failed_import?: string };
@@ -54,7 +55,11 @@ function Actions({ row }: { row: Row }) {
       <Button rule="modify_image" off={off} onClick={() => askVisibility(row)}>
         Visibility…
       </Button>
-      <Button rule="delete_image" off={off} onClick={() => askRemove(row)}>
+      <Button
+        rule="delete_image"
+        off={off || (row.protected && "The image is protected.")}
+        onClick={() => askRemove(row)}
+      >
         Delete…
       </Button>
     </Menu>
@@ -69,8 +74,11 @@ export default function Images() {
       <Button rule="add_image" onClick={askImport}>
         Import from a URL
       </Button>
-      <Button look="primary" rule="add_image" onClick={askUpload}>
+      <Button rule="add_image" onClick={askUpload}>
         Upload an image
+      </Button>
+      <Button look="primary" rule="add_image" onClick={askDistribution}>
+        Add a distribution
       </Button>
     </>
   );

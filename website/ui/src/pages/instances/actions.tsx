@@ -3,8 +3,8 @@
 import { type Change, combine, perform, type Words } from "../../api/change";
 import { compute } from "../../api/openstack";
 import { me } from "../../api/session";
-import type { InstanceRow } from "../../api/types";
-import { count, counted } from "../../format";
+import type { Instance, InstanceRow } from "../../api/types";
+import { count, counted, words } from "../../format";
 import { dismiss, type Note, post, report } from "../../shell/notes";
 import { Button } from "../../widgets/button";
 import { CopyAs } from "../../widgets/copy";
@@ -13,7 +13,23 @@ import { Uses } from "../../widgets/inventory";
 import { messageOf } from "../../widgets/page";
 import { Reach } from "./reach";
 
-export type Target = Pick<InstanceRow, "id" | "name" | "project_id" | "state" | "locked">;
+export type Target = Pick<InstanceRow, "id" | "name" | "project_id" | "state" | "task" | "locked" | "launched">;
+
+export const targetOf = (instance: Instance): Target => ({
+  ...instance,
+  state: instance.vm_state,
+  task: instance.task_state,
+  launched: !!instance.launched_at,
+});
+
+type Hindrance = (target: Target) => string | false;
+
+export const busy: Hindrance = ({ task }) => task && `Wait for the end of its task “${words(task)}”.`;
+export const lockedOut: Hindrance = ({ locked }) => locked && !me().admin && "Unlock the instance first.";
+export const unhindered: Hindrance = () => false;
+
+/** Says why the API refuses most actions at present, if it does. */
+export const hindrance: Hindrance = (target) => lockedOut(target) || busy(target);
 
 export interface Action {
   name: string;
@@ -21,6 +37,8 @@ export interface Action {
   rule: string;
   applies: (target: Target) => boolean;
   change: (target: Target) => Change;
+  /** Replaces hindrance. */
+  off?: Hindrance;
   /** Makes it ask first, with this sentence. */
   warning?: string;
   /** Interrupts no guest, so it does not ask even for several. */
@@ -44,8 +62,8 @@ export function evacuation(id: string): Change {
 
 export const from =
   (...states: string[]) =>
-  ({ state }: Target) =>
-    states.includes(state);
+  ({ state, launched }: Target) =>
+    launched !== false && states.includes(state); // the rows of an older region lack launched
 
 function plain(name: string, rule: string, applies: Action["applies"], key = name.toLowerCase()): Action {
   const verb = name.toLowerCase();
@@ -83,6 +101,7 @@ export const remove: Action = {
   name: "Delete",
   rule: "servers:delete",
   applies: () => true,
+  off: lockedOut,
   warning: "Local disks are deleted too, and so are volumes that were made to go with an instance.",
   change: ({ id }) => ({
     requests: [{ method: "DELETE", path: `${compute}/servers/${id}` }],
@@ -106,6 +125,7 @@ export const common = [start, stop, reboot, harmless(resized("Confirm")), resize
 export const others: Action[] = [
   {
     name: "Hard reboot",
+    off: lockedOut,
     rule: "servers:reboot",
     applies: from("active", "stopped", "paused", "suspended", "error"),
     change: ({ id }) => act(id, { reboot: { type: "HARD" } }, ["reboot", "-hard"], ["reboot", "--hard"]),
@@ -119,8 +139,8 @@ export const others: Action[] = [
   plain("Rescue", "os-rescue", from("active", "stopped", "error")),
   plain("Unrescue", "os-unrescue", from("rescued")),
   harmless(plain("Restore", "os-deferred-delete:restore", from("soft-delete"))),
-  harmless(plain("Lock", "os-lock-server:lock", ({ locked }) => !locked)),
-  harmless(plain("Unlock", "os-lock-server:unlock", ({ locked }) => locked)),
+  { ...harmless(plain("Lock", "os-lock-server:lock", ({ locked }) => !locked)), off: unhindered },
+  { ...harmless(plain("Unlock", "os-lock-server:unlock", ({ locked }) => locked)), off: unhindered },
   migrate,
 ];
 
@@ -182,6 +202,12 @@ function begin(action: Action, targets: Target[], done?: () => void) {
   });
 }
 
+/** An action is off if it is hindered for all instances to which it applies. */
+function offFor({ applies, off = hindrance }: Action, targets: Target[]) {
+  const first = targets.find(applies);
+  return first && targets.every((target) => !applies(target) || off(target)) && off(first);
+}
+
 /** The buttons of those actions that apply to at least one of the instances. */
 export const ActionButtons = (props: { actions: Action[]; targets: Target[]; done?: () => void }) => (
   <>
@@ -191,6 +217,7 @@ export const ActionButtons = (props: { actions: Action[]; targets: Target[]; don
         <Button
           key={action.name}
           rule={ruleOf(action.rule)}
+          off={offFor(action, props.targets)}
           onClick={() => begin(action, props.targets.filter(action.applies), props.done)}
         >
           {action.name}

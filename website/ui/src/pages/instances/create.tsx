@@ -2,18 +2,29 @@
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { perform } from "../../api/change";
 import { get, list, query } from "../../api/http";
-import { compute, flavors, type Image, images, keypairs, limits, networks, usableGroups } from "../../api/openstack";
-import { forbidden, me, type Named } from "../../api/session";
+import {
+  compute,
+  defaultImage,
+  flavors,
+  type Image,
+  images,
+  keypairs,
+  leastDisk,
+  limits,
+  networks,
+  usableGroups,
+} from "../../api/openstack";
+import { forbidden, me, type Named, projectId } from "../../api/session";
 import { count, mebibytes } from "../../format";
 import { useLoad } from "../../live/load";
-import { go, href } from "../../router";
+import { go, href, parameter } from "../../router";
 import { CopyAs } from "../../widgets/copy";
 import { Input, Select, TextArea, Values } from "../../widgets/field";
 import { Await, Card, Empty, Failure, Page } from "../../widgets/page";
 import { Meter } from "../../widgets/state";
 import { ruleOf } from "./actions";
 import { creation, planOf, type Wish, wishOf } from "./create_change";
-import { Placement, plan, sizeOf, useFits } from "./fit";
+import { Placement, plan, sizeOf, useObstacles } from "./fit";
 
 type Zones = { availabilityZoneInfo: { zoneName: string }[] };
 
@@ -43,13 +54,12 @@ async function readChoices() {
 type Choices = Awaited<ReturnType<typeof readChoices>>;
 
 function Sizes({ sizes, image, wish }: { sizes: Choices["sizes"]; image?: Image; wish: Wish }) {
-  const fits = useFits(wish.image && !forbidden(ruleOf("servers:create")) ? sizes : undefined, {
+  const obstacles = useObstacles(wish.image && !forbidden(ruleOf("servers:create")) ? sizes : undefined, {
     image_id: wish.image,
     zone: wish.zone,
+    volumes: planOf(wish).volumes,
   });
-  const enough = sizes.find(
-    ({ ram, disk }) => ram >= (image?.min_ram ?? 0) && (!disk || disk >= (image?.min_disk ?? 0)),
-  );
+  const enough = sizes.find(({ ram, disk }) => ram >= (image?.min_ram ?? 0) && disk >= (image ? leastDisk(image) : 1));
   return (
     <fieldset class="sizes">
       <legend>Flavor</legend>
@@ -58,23 +68,30 @@ function Sizes({ sizes, image, wish }: { sizes: Choices["sizes"]; image?: Image;
           <input type="radio" name="flavor" value={size.id} defaultChecked={size === (enough ?? sizes[0])} required />
           <strong>{size.name}</strong>
           <small>{sizeOf(size)}</small>
-          {fits?.[size.id] === false && <small class="state warn">0 fit</small>}
+          {obstacles?.[size.id] && (
+            <small class="state warn">
+              <span class="wraps">{obstacles[size.id]}</span>
+            </small>
+          )}
         </label>
       ))}
     </fieldset>
   );
 }
 
+const lastImageKey = () => `last-image ${projectId()}`;
+
 function Fields({ choices, wish }: { choices: Choices; wish: Wish }) {
+  const [first] = useState(defaultImage(choices.images, parameter("image") || localStorage.getItem(lastImageKey())));
   const keys = choices.keys.map(({ name }) => name);
   return (
     <>
       {me().services.image ? (
-        <Select label="Image" name="image" options={choices.images} />
+        <Select label="Image" name="image" options={choices.images} initial={first?.id} />
       ) : (
         <Input label="Image" name="image" hint="Its id in Glance." required />
       )}
-      <Sizes sizes={choices.sizes} image={choices.images[0]} wish={wish} />
+      <Sizes sizes={choices.sizes} image={first} wish={wish} />
       <div class="pair">
         {me().services.network ? (
           <Select
@@ -160,6 +177,7 @@ export function Create() {
     try {
       const wanted = read();
       const [answer] = (await perform(creation(wanted))) as { server: { id: string } }[];
+      localStorage.setItem(lastImageKey(), wanted.image);
       go(
         wanted.count > 1 || !answer
           ? href("instances") + query({ q: wanted.name })
@@ -182,7 +200,7 @@ export function Create() {
           />
         ) : (
           <Empty text="An instance needs an image, and there is none yet." command="kilonova image create debian-13">
-            <a href={href("images")}>Upload one</a>
+            <a href={href("images")}>Add one</a>
           </Empty>
         )}
       </Page>

@@ -1,7 +1,7 @@
 import { type Change, operands, option } from "../../api/change";
 import { compute } from "../../api/openstack";
 import type { PlanRequest } from "../../api/types";
-import type { Values } from "../../widgets/field";
+import { type Values, wordsOf } from "../../widgets/field";
 
 /** The form of new instances. Flavor, image, network and groups are ids. */
 export function wishOf(values: Values) {
@@ -17,9 +17,7 @@ export function wishOf(values: Values) {
     securityGroup: text("securityGroup"),
     serverGroup: text("serverGroup"),
     rootGiB: values.number("rootGiB"),
-    tags: text("tags")
-      .split(/[\s,]+/)
-      .filter(Boolean),
+    tags: wordsOf(text("tags")),
     userData: text("userData"),
   };
 }

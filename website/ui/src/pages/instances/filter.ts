@@ -1,10 +1,12 @@
 // The filter of the list of instances: "state:error host:host-0 web".
+
 import { me } from "../../api/session";
 import type { InstanceRow } from "../../api/types";
 import { hosts } from "../../live/rows";
+import { stateOf } from "./status";
 
 const fields: Record<string, (row: InstanceRow) => string[]> = {
-  state: (row) => [row.state, row.task],
+  state: (row) => [stateOf(row), row.task],
   host: (row) => [row.host],
   flavor: (row) => [row.flavor],
   zone: (row) => [row.zone],

@@ -15,20 +15,32 @@ export const plan = (body: PlanRequest, signal: AbortSignal) =>
 /** Plans cost the server time, so only this many of the smallest flavors are tried. */
 const maxTried = 16;
 
-/** Says for each flavor, by its id, whether one instance of it would be built. */
-export const useFits = (flavors: Flavor[] | undefined, request: Omit<PlanRequest, "flavor_id">) =>
+/** Shortens the API's refusal of a flavor. */
+function obstacleIn({ message }: ApiError): string {
+  const part = /^Flavor's (disk|memory) is/.exec(message)?.[1];
+  if (part) return `${part} too small for this image`;
+  return /quota/i.test(message) ? "over the quota" : message;
+}
+
+function obstacleOf({ fits, quota_allows }: Plan): string {
+  if (fits) return "";
+  return quota_allows < 1 ? "over the quota" : "no host can take it";
+}
+
+/** Says for each flavor, by its id, why one instance of it would not be built, or "". */
+export const useObstacles = (flavors: Flavor[] | undefined, request: Omit<PlanRequest, "flavor_id">) =>
   useLoad(
     async (signal) => {
-      const fits: Record<string, boolean> = {};
+      const obstacles: Record<string, string> = {};
       for (const { id } of flavors?.slice(0, maxTried) ?? []) {
         try {
-          fits[id] = (await plan({ ...request, flavor_id: id }, signal)).fits;
+          obstacles[id] = obstacleOf(await plan({ ...request, flavor_id: id }, signal));
         } catch (error) {
           if (!(error instanceof ApiError && [400, 403].includes(error.status))) throw error;
-          fits[id] = false; // too small for the image, or too large for the quota
+          obstacles[id] = obstacleIn(error);
         }
       }
-      return fits;
+      return obstacles;
     },
     [],
     [flavors?.map(({ id }) => id), request],

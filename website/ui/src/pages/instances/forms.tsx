@@ -1,12 +1,14 @@
 // The actions on one instance that ask for something.
+
 import { operands, option } from "../../api/change";
-import { compute, flavors, images } from "../../api/openstack";
+import { compute, defaultImage, flavors, images } from "../../api/openstack";
 import { me } from "../../api/session";
 import type { Instance } from "../../api/types";
+import { go, href } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
 import { Input, Select } from "../../widgets/field";
-import { act, evacuation, ruleOf } from "./actions";
+import { act, busy, evacuation, hindrance, ruleOf, targetOf, unhindered } from "./actions";
 import { sizeOf } from "./fit";
 
 const rename = ({ id, name }: Instance) =>
@@ -46,6 +48,9 @@ async function resize({ id, name, flavor }: Instance) {
   });
 }
 
+export const rebuilding = (id: string, imageRef: string) =>
+  act(id, { rebuild: { imageRef } }, ["rebuild", option("-image", imageRef)], ["rebuild", option("--image", imageRef)]);
+
 async function rebuild({ id, name, image_id }: Instance) {
   const options = (await images()).filter(({ status }) => status === "active");
   ask({
@@ -66,22 +71,14 @@ async function rebuild({ id, name, image_id }: Instance) {
         name="image"
         hint="All data on the root disk is lost."
         options={options}
-        initial={image_id}
+        initial={defaultImage(options, image_id)?.id}
       />
     ),
-    change: (values) => {
-      const to = values.text("image");
-      return act(
-        id,
-        { rebuild: { imageRef: to } },
-        ["rebuild", option("-image", to)],
-        ["rebuild", option("--image", to)],
-      );
-    },
+    change: (values) => rebuilding(id, values.text("image")),
   });
 }
 
-const snapshot = ({ id, name }: Instance) =>
+export const snapshot = ({ id, name }: Instance) =>
   ask({
     title: `Take a snapshot of ${name}`,
     verb: "Take",
@@ -90,6 +87,7 @@ const snapshot = ({ id, name }: Instance) =>
       const to = values.text("name");
       return act(id, { createImage: { name: to } }, ["snapshot"], ["image", "create", `--name=${to}`], ...operands(to));
     },
+    done: () => me().services.image && go(href("instances", id, "snapshots")),
   });
 
 export const evacuate = ({ id, name }: { id: string; name: string }) =>
@@ -101,22 +99,36 @@ export const evacuate = ({ id, name }: { id: string; name: string }) =>
     change: () => evacuation(id),
   });
 
+const isBuilt = ({ vm_state }: Instance) => vm_state === "active" || vm_state === "stopped";
+export const canRebuild = (instance: Instance) =>
+  isBuilt(instance) || (instance.vm_state === "error" && !!instance.launched_at);
+export const canSnapshot = (instance: Instance) =>
+  isBuilt(instance) || ["paused", "suspended"].includes(instance.vm_state);
+
 export function FormButtons({ instance }: { instance: Instance }) {
-  const state = instance.vm_state;
-  const built = state === "active" || state === "stopped";
-  const forms: [string, string, boolean, (instance: Instance) => unknown][] = [
-    ["Rename", "servers:update", true, rename],
-    ["Resize", "servers:resize", built, resize],
-    ["Rebuild", "servers:rebuild", built || (state === "error" && !!instance.launched_at), rebuild],
-    ["Take a snapshot", "servers:create_image", built, snapshot],
-    ["Evacuate", "os-evacuate", me().admin && instance.host_status === "down", evacuate],
+  const labels = () => import("./labels");
+  const settled = canSnapshot(instance); // tags and metadata need the same states
+  const forms: [string, string, boolean, typeof hindrance, (instance: Instance) => unknown][] = [
+    ["Rename", "servers:update", true, unhindered, rename],
+    ["Edit tags", "os-server-tags:update", settled, unhindered, async () => (await labels()).editTags(instance)],
+    [
+      "Edit metadata",
+      "server-metadata:create",
+      settled,
+      hindrance,
+      async () => (await labels()).editMetadata(instance),
+    ],
+    ["Resize", "servers:resize", isBuilt(instance), hindrance, resize],
+    ["Rebuild", "servers:rebuild", canRebuild(instance), hindrance, rebuild],
+    ["Take a snapshot", "servers:create_image", settled, busy, snapshot],
+    ["Evacuate", "os-evacuate", me().admin && !!instance.host_down, unhindered, evacuate],
   ];
   return (
     <>
       {forms.map(
-        ([name, rule, applies, open]) =>
+        ([name, rule, applies, off, open]) =>
           applies && (
-            <Button key={name} rule={ruleOf(rule)} onClick={() => open(instance)}>
+            <Button key={name} rule={ruleOf(rule)} off={off(targetOf(instance))} onClick={() => open(instance)}>
               {name}…
             </Button>
           ),

@@ -2,7 +2,7 @@ import { ApiError, get, list, query } from "../../api/http";
 import { flavors, type Image, image } from "../../api/openstack";
 import { forbidden, me } from "../../api/session";
 import type { Instance, Operation } from "../../api/types";
-import { age, date } from "../../format";
+import { age, date, words } from "../../format";
 import { useLoad } from "../../live/load";
 import { instances } from "../../live/rows";
 import type { Event } from "../../live/stream";
@@ -12,13 +12,14 @@ import { Await, Card, Empty, Facts, Failure, Page, Tabs } from "../../widgets/pa
 import { InstanceBackups } from "../backups/list";
 import { inProject } from "../operations/recent";
 import { UsageGraphs } from "../usage/graphs";
-import { ActionButtons, CopyActions, common, others, remove } from "./actions";
+import { ActionButtons, CopyActions, common, others, remove, targetOf } from "./actions";
 import { Console, Log } from "./console";
 import { Disks } from "./disks";
-import { Refusals, sizeOf, useFits } from "./fit";
+import { Refusals, sizeOf, useObstacles } from "./fit";
 import { FormButtons } from "./forms";
 import { History } from "./history";
 import { Interfaces } from "./interfaces";
+import { Snapshots } from "./snapshots";
 import { InstanceState } from "./status";
 
 type Props = { instance: Instance };
@@ -27,9 +28,9 @@ const about = (id: string) => (event: Event) => event.entity.id === id || event.
 
 function WhatFits({ instance }: Props) {
   const sizes = useLoad(async () => (forbidden("kilonova:instances:plan") ? [] : flavors())).data;
-  const fits = useFits(sizes, { image_id: instance.image_id });
-  const names = sizes?.filter(({ id }) => fits?.[id]).map(({ name }) => name);
-  if (!names || !fits || Object.keys(fits).length === 0) return null;
+  const obstacles = useObstacles(sizes, { image_id: instance.image_id });
+  const names = sizes?.filter(({ id }) => obstacles?.[id] === "").map(({ name }) => name);
+  if (!names || !obstacles || Object.keys(obstacles).length === 0) return null;
   return <p>{names.length > 0 ? `What would fit now: ${names.join(", ")}.` : "No flavor would fit now."}</p>;
 }
 
@@ -113,6 +114,7 @@ const tabs = {
   Log,
   Networks: Interfaces,
   Disks,
+  Snapshots,
   Backups: InstanceBackups,
   History: ({ instance }: Props) => <Operations instance={instance} limit={100} />,
 };
@@ -136,29 +138,35 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
       </Page>
     );
   }
-  const { name, vm_state: state, task_state: task, progress, locked, host } = instance;
-  const targets = [{ id, name, project_id: instance.project_id, state, locked }];
-  const { network, volume } = me().services; // the page cannot read an external Neutron or Cinder
+  const { name, vm_state: state, task_state: task, progress, host, host_down = false } = instance;
+  const targets = [targetOf(instance)];
+  const failedBuild = state === "error" && !instance.launched_at;
+  const deleteButton = <ActionButtons actions={[remove]} targets={targets} done={() => go(href("instances"))} />;
+  const { services } = me(); // the page cannot read an external Neutron or Glance
   const views = Object.entries(tabs).filter(
-    ([, view]) => (view !== Interfaces || network) && (view !== Disks || volume),
+    ([, view]) => (view !== Interfaces || services.network) && (view !== Snapshots || services.image),
   );
   const View = views.find(([title]) => title.toLowerCase() === tab)?.[1] ?? Summary;
   const tools = (
     <>
-      <ActionButtons actions={common} targets={targets} />
+      {failedBuild ? deleteButton : <ActionButtons actions={common} targets={targets} />}
       <Menu text="More">
         <FormButtons instance={instance} />
         <hr />
         <ActionButtons actions={others} targets={targets} />
-        <hr />
-        <ActionButtons actions={[remove]} targets={targets} done={() => go(href("instances"))} />
+        {!failedBuild && (
+          <>
+            <hr />
+            {deleteButton}
+          </>
+        )}
       </Menu>
       <CopyActions targets={targets} />
     </>
   );
   const beside = (
     <span role="status">
-      <InstanceState {...{ state, task, progress }} />{" "}
+      <InstanceState {...{ state, task, progress, host_down }} />{" "}
       {host && (
         <span class="muted">
           on {host} {inProject(instance.project_id)}
@@ -169,8 +177,10 @@ export function InstancePage({ id, tab }: { id: string; tab: string }) {
   return (
     <Page title={name} beside={beside} tools={tools}>
       <Failure error={error} />
-      {instance.host_status === "down" && (
-        <p class="notice warn">Its host is down, so this state is the last one known.</p>
+      {host_down && (
+        <p class="notice warn">
+          Its host is down, so the guest may not be running. Its last known state is “{words(state)}”.
+        </p>
       )}
       {state === "error" && <Why instance={instance} />}
       <Tabs

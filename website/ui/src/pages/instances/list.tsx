@@ -8,12 +8,13 @@ import { go, href, parameter, setParameter } from "../../router";
 import { Button, Menu } from "../../widgets/button";
 import { type Column, Grid } from "../../widgets/grid";
 import { Await, Empty, Page } from "../../widgets/page";
+import { AllProjects, isEverywhere } from "../../widgets/projects";
 import { Filter, NoMatch } from "../../widgets/table";
 import { Age, nameOf } from "../operations/recent";
 import { maxMeasured, sortsByUsage, usageColumns, useUsage } from "../usage/data";
 import { ActionButtons, CopyActions, common, migrate, others, remove, ruleOf } from "./actions";
 import { matcher, serverFilter } from "./filter";
-import { InstanceState } from "./status";
+import { InstanceState, stateOf } from "./status";
 
 const Project = ({ id }: { id: string }) => <>{nameOf("project", id) || id.slice(0, 8)}</>;
 
@@ -36,7 +37,7 @@ const columns: Sortable[] = [
     ),
   },
   {
-    ...text("State", "minmax(9rem, 1.3fr)", (row) => row.state),
+    ...text("State", "minmax(11.5rem, 1.3fr)", stateOf),
     cell: (row) => (
       <>
         <InstanceState {...row} />{" "}
@@ -95,7 +96,7 @@ export const CreateButton = () => (
 );
 
 export function InstanceList() {
-  const [filter, sort, everywhere] = [parameter("q"), parameter("sort"), me().admin && parameter("projects") === "all"];
+  const [filter, sort, everywhere] = [parameter("q"), parameter("sort"), isEverywhere()];
   const { rows: matching, error, unseen } = useRows(filter, everywhere ? "" : projectId());
   const few = !!instances.all && instances.all.length + instances.missing.value <= maxMeasured;
   const usage = useUsage("instances", (few || sortsByUsage(sort)) && { all_projects: everywhere });
@@ -115,16 +116,7 @@ export function InstanceList() {
   const tools = (
     <>
       <Filter hint={me().admin ? "state:error host:host-0 web" : "state:error web"} />
-      {me().admin && (
-        <label class="check">
-          <input
-            type="checkbox"
-            checked={everywhere}
-            onChange={() => setParameter("projects", everywhere ? "" : "all")}
-          />{" "}
-          All projects
-        </label>
-      )}
+      <AllProjects />
       <Menu text="Columns">
         {offered.slice(1).map(({ heading }) => (
           <label key={heading} class="check">

@@ -1,11 +1,11 @@
 import { list, query } from "../../api/http";
-import { me } from "../../api/session";
 import type { Job } from "../../api/types";
 import { age } from "../../format";
 import { useLoad } from "../../live/load";
-import { go, href, parameter, setParameter } from "../../router";
+import { go, href, parameter } from "../../router";
 import { Button } from "../../widgets/button";
 import { Await, Empty, Page } from "../../widgets/page";
+import { AllProjects, isEverywhere } from "../../widgets/projects";
 import { Filter, Table } from "../../widgets/table";
 import { nameOf } from "../operations/recent";
 import { JobFile } from "./file";
@@ -24,23 +24,14 @@ function LastResult({ run, deployment }: Job) {
 }
 
 function JobList() {
-  const everywhere = me().admin && parameter("projects") === "all";
+  const everywhere = isEverywhere();
   const loaded = useLoad(() => list<Job>(`/v1/jobs${query({ all_projects: everywhere })}`, "jobs"), tables, [
     everywhere,
   ]);
   const tools = (
     <>
       <Filter />
-      {me().admin && (
-        <label class="check">
-          <input
-            type="checkbox"
-            checked={everywhere}
-            onChange={() => setParameter("projects", everywhere ? "" : "all")}
-          />{" "}
-          All projects
-        </label>
-      )}
+      <AllProjects />
       <Button look="primary" rule="kilonova:jobs:run" onClick={() => go(fileHref)}>
         Run a job file
       </Button>

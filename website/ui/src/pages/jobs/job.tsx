@@ -1,6 +1,6 @@
 import { ApiError, get, list, query } from "../../api/http";
 import { me } from "../../api/session";
-import type { Deployment, Job, JobVersion, Run, Slot } from "../../api/types";
+import type { Deployment, Job, JobGroup, JobVersion, Run, Slot } from "../../api/types";
 import { age, date, duration, millis } from "../../format";
 import { useLoad } from "../../live/load";
 import type { Event } from "../../live/stream";
@@ -64,7 +64,18 @@ function Progress({ job }: Props) {
   );
 }
 
-const Groups = ({ job }: Props) => (
+/** "4 of 4 available, 1 canary". The server counts extra slots as available too. */
+function summaryOf({ name, count, available }: JobGroup, slots: Slot[]): string {
+  const own = slots.filter(({ group }) => group === name);
+  const canaries = own.filter(({ canary }) => canary).length;
+  const extras = own.filter(({ canary, extra }) => extra && !canary).length;
+  const parts = [`${Math.min(available, count)} of ${count} available`];
+  if (canaries > 0) parts.push(`${canaries} ${canaries === 1 ? "canary" : "canaries"}`);
+  if (extras > 0) parts.push(`${extras} extra`);
+  return parts.join(", ");
+}
+
+const Groups = ({ job, slots = [] }: Props & { slots?: Slot[] }) => (
   <div class="columns">
     {job.groups?.map((group) => (
       <Card
@@ -82,9 +93,7 @@ const Groups = ({ job }: Props) => (
         }
       >
         <div class="meter">
-          <span>
-            {group.available} of {group.count} available{group.extra > 0 && `, ${group.extra} extra`}
-          </span>
+          <span>{summaryOf(group, slots)}</span>
           <span class="muted">
             {group.flavor}, {group.image}
           </span>
@@ -105,6 +114,7 @@ const Groups = ({ job }: Props) => (
 );
 
 function Slots({ job }: Props) {
+  const loaded = useParts<Slot>(job, "slots");
   const notes = ({ reason, due, drifted, exit_code }: Slot) =>
     [
       reason,
@@ -116,8 +126,8 @@ function Slots({ job }: Props) {
       .join("; ");
   return (
     <>
-      {job.type !== "batch" && <Groups job={job} />}
-      <Await {...useParts<Slot>(job, "slots")}>
+      {job.type !== "batch" && <Groups job={job} slots={loaded.data} />}
+      <Await {...loaded}>
         {(slots) => (
           <Table
             label="Slots"
@@ -131,7 +141,7 @@ function Slots({ job }: Props) {
                 instance_id ? <a href={href("instances", instance_id)}>{name}</a> : name,
               State: (slot) => (
                 <>
-                  <JobState is={slot.state} /> {slot.extra && <small>extra</small>}
+                  <JobState is={slot.state} /> <small>{slot.canary ? "canary" : slot.extra && "extra"}</small>
                   <small class="aside">{notes(slot)}</small>
                 </>
               ),

@@ -9,6 +9,8 @@ const links = {
   "Floating IPs": href("networks", "floating-ips"),
   "Load balancers": href("networks", "load-balancers"),
   "Security groups": href("networks", "security-groups"),
+  DNS: href("networks", "dns"),
+  VPN: href("networks", "vpn"),
 };
 
 /** What the views share. create is the button beside the filter. */

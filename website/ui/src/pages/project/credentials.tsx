@@ -1,4 +1,5 @@
 // Application credentials, which let programs act as the user in this project.
+
 import { operands, option } from "../../api/change";
 import { list } from "../../api/http";
 import { identity } from "../../api/openstack";
@@ -8,9 +9,10 @@ import { date, millis, now } from "../../format";
 import { useLoad } from "../../live/load";
 import { Button } from "../../widgets/button";
 import { Copyable } from "../../widgets/copy";
-import { ask, askDelete, closeDialog, show } from "../../widgets/dialog";
+import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select } from "../../widgets/field";
 import { Await, Card, Empty } from "../../widgets/page";
+import { offerFile } from "../../widgets/secret";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
 
@@ -35,32 +37,19 @@ const cloudsYaml = ({ id, secret }: Credential) => `clouds:
     region_name: ${JSON.stringify(me().region)}
 `;
 
-function download(text: string) {
-  const url = URL.createObjectURL(new Blob([text], { type: "application/yaml" }));
-  Object.assign(document.createElement("a"), { href: url, download: "clouds.yaml" }).click();
-  URL.revokeObjectURL(url);
-}
-
 function reveal([answer]: unknown[]) {
   const text = cloudsYaml((answer as { application_credential: Credential }).application_credential);
-  show(
-    "Your clouds.yaml",
+  offerFile(
+    "clouds.yaml",
+    text,
     <>
-      <p class="notice warn">The secret is shown only this once.</p>
       <Copyable label="clouds.yaml" text={text} />
       <p>
         Add it to <code>~/.config/openstack/clouds.yaml</code> and set <code>OS_CLOUD=kilonova</code>.
         {me().auth_url.startsWith("https:") &&
           " If the cloud has a CA of its own, name that file as cacert, below region_name."}
       </p>
-      <div class="buttons">
-        <Button onClick={closeDialog}>Close</Button>
-        <Button look="primary" onClick={() => download(text)}>
-          Download
-        </Button>
-      </div>
     </>,
-    "wide",
   );
 }
 

@@ -1,14 +1,17 @@
 import { type Change, operands, option } from "../../api/change";
-import { list } from "../../api/http";
-import { images, volume as volumeApi } from "../../api/openstack";
+import { list, query } from "../../api/http";
+import { images, leastDisk, volume as volumeApi } from "../../api/openstack";
 import { deletion, post } from "../../api/rest";
-import type { Named } from "../../api/session";
+import { type Named, projectId } from "../../api/session";
 import type { Volume } from "../../api/types";
 import { gibibytes } from "../../format";
+import { href } from "../../router";
 import { ask, askDelete } from "../../widgets/dialog";
 import { Input, Select, type Values } from "../../widgets/field";
 import { Uses } from "../../widgets/inventory";
+import { isEverywhere } from "../../widgets/projects";
 import { attachment } from "../instances/disks";
+import { inProject } from "../operations/recent";
 
 export interface Snapshot extends Named {
   volume_id: string;
@@ -20,9 +23,23 @@ export interface Snapshot extends Named {
 const volumesPath = `${volumeApi}/volumes`;
 const snapshotsPath = `${volumeApi}/snapshots`;
 
-export const readSnapshots = () => list<Snapshot>(`${snapshotsPath}/detail`, "snapshots");
+export const readSnapshots = (all_tenants = false) =>
+  list<Snapshot>(`${snapshotsPath}/detail${query({ all_tenants })}`, "snapshots");
 
 export const nameOf = ({ id, name }: Named) => name || id;
+
+export const NameIn = ({ item, project }: { item: Named; project?: string }) => (
+  <>
+    {nameOf(item)} <span class="muted">{inProject(project)}</span>
+  </>
+);
+
+/** Says why no copy can be made of another project's data: it would belong to the user's project. */
+export const foreign = (project = projectId()) => project !== projectId() && "Change to its project first.";
+
+/** The link to a tab, which keeps "All projects". */
+export const volumesHref = (tab = "", q = "") =>
+  (tab ? href("volumes", tab) : href("volumes")) + query({ q, projects: isEverywhere() && "all" });
 
 /** What a new volume can begin with. It needs at least `least` GiB. */
 interface Source extends Named {
@@ -63,7 +80,7 @@ export async function askCreate(initial?: string) {
         id: image.id,
         name: `Image ${nameOf(image)}`,
         kind: "image" as const,
-        least: Math.max(1, image.min_disk, Math.ceil((image.virtual_size ?? image.size ?? 0) / 2 ** 30)),
+        least: leastDisk(image),
       })),
     ...snapshots
       .filter(({ status }) => status === "available")

@@ -7,10 +7,12 @@ import { href } from "../../router";
 import { Button, Menu } from "../../widgets/button";
 import { tell } from "../../widgets/dialog";
 import { Await, Empty, Facts, Page, Tabs } from "../../widgets/page";
+import { AllProjects, isEverywhere } from "../../widgets/projects";
 import { State } from "../../widgets/state";
 import { Filter, Table } from "../../widgets/table";
 import { ruleOf } from "../instances/actions";
 import { askDetach } from "../instances/disks";
+import { askBackUp, Backups } from "./backups";
 import {
   askAttach,
   askCreate,
@@ -18,13 +20,19 @@ import {
   askRemove,
   askRemoveSnapshot,
   askSnapshot,
+  foreign,
+  NameIn,
   nameOf,
   readSnapshots,
   type Snapshot,
+  volumesHref,
 } from "./forms";
 
 async function read() {
-  const [volumes, snapshots] = await Promise.all([list<Volume>("/v1/volumes", "volumes"), readSnapshots()]);
+  const [volumes, snapshots] = await Promise.all([
+    list<Volume>(`/v1/volumes${query({ all_projects: isEverywhere() })}`, "volumes"),
+    readSnapshots(isEverywhere()),
+  ]);
   return { volumes, snapshots };
 }
 
@@ -109,8 +117,15 @@ function Actions({ volume, snapshots }: { volume: Volume; snapshots: number }) {
       >
         Extend…
       </Button>
-      <Button rule="volume/volume:create_snapshot" off={busy} onClick={() => askSnapshot(volume)}>
+      <Button
+        rule="volume/volume:create_snapshot"
+        off={busy || foreign(volume.project_id)}
+        onClick={() => askSnapshot(volume)}
+      >
         Take a snapshot…
+      </Button>
+      <Button rule="volume/backup:create" off={busy || foreign(volume.project_id)} onClick={() => askBackUp(volume)}>
+        Back up…
       </Button>
       <hr />
       <Button
@@ -142,7 +157,7 @@ function Volumes({ volumes, snapshots }: Data) {
         />
       }
       columns={{
-        Name: nameOf,
+        Name: (row) => <NameIn item={row} project={row.project_id} />,
         State: ({ id, status, health, moving }) => (
           <>
             <State is={status} /> {moving && status !== "retyping" && <State is="migrating" />}{" "}
@@ -157,8 +172,7 @@ function Volumes({ volumes, snapshots }: Data) {
               <span class="muted">{a.device}</span>
             </div>
           )),
-        Snapshots: (row) =>
-          countOf(row) > 0 && <a href={href("volumes", "snapshots") + query({ q: row.id })}>{countOf(row)}</a>,
+        Snapshots: (row) => countOf(row) > 0 && <a href={volumesHref("snapshots", row.id)}>{countOf(row)}</a>,
         Age: (row) => age(row.created_at),
         Actions: (row) => <Actions volume={row} snapshots={countOf(row)} />,
       }}
@@ -167,7 +181,8 @@ function Volumes({ volumes, snapshots }: Data) {
 }
 
 function Snapshots({ volumes, snapshots }: Data) {
-  const origin = ({ volume_id }: Snapshot) => volumes.find(({ id }) => id === volume_id)?.name || volume_id;
+  const volumeOf = ({ volume_id }: Snapshot) => volumes.find(({ id }) => id === volume_id);
+  const origin = (row: Snapshot) => volumeOf(row)?.name || row.volume_id;
   return (
     <Table
       label="Snapshots"
@@ -180,16 +195,20 @@ function Snapshots({ volumes, snapshots }: Data) {
         />
       }
       columns={{
-        Name: nameOf,
+        Name: (row) => <NameIn item={row} project={volumeOf(row)?.project_id} />,
         State: (row) => <State is={row.status} />,
-        Volume: (row) => <a href={href("volumes") + query({ q: row.volume_id })}>{origin(row)}</a>,
+        Volume: (row) => <a href={volumesHref("", row.volume_id)}>{origin(row)}</a>,
         Size: (row) => gibibytes(row.size),
         Age: (row) => age(row.created_at),
         Actions: (row) => (
           <Menu text="⋯" label={`Actions for ${nameOf(row)}`}>
             <Button
               rule="volume/volume:create"
-              off={row.status !== "available" && `The snapshot has the state “${words(row.status)}”.`}
+              off={
+                row.status === "available"
+                  ? foreign(volumeOf(row)?.project_id)
+                  : `The snapshot has the state “${words(row.status)}”.`
+              }
               onClick={() => askCreate(row.id)}
             >
               Create a volume from it…
@@ -204,13 +223,20 @@ function Snapshots({ volumes, snapshots }: Data) {
   );
 }
 
+const views = [
+  { name: "", title: "Volumes", View: Volumes },
+  { name: "snapshots", title: "Snapshots", View: Snapshots },
+  { name: "backups", title: "Volume backups", View: Backups },
+] as const;
+
 export default function VolumePages({ path: [tab] }: { path: string[] }) {
-  const loaded = useLoad(read, ["volumes", "volume_snapshots"]);
-  const [title, View] = tab === "snapshots" ? ["Snapshots", Snapshots] : ["Volumes", Volumes];
+  const loaded = useLoad(read, ["volumes", "volume_snapshots"], [isEverywhere()]);
+  const { title, View } = views.find(({ name }) => name === tab) ?? views[0];
   void instances.all; // loads them before a form needs them
   const tools = (
     <>
       <Filter />
+      <AllProjects />
       <Button look="primary" rule="volume/volume:create" onClick={() => askCreate()}>
         Create a volume
       </Button>
@@ -218,7 +244,7 @@ export default function VolumePages({ path: [tab] }: { path: string[] }) {
   );
   return (
     <Page title={title} tools={tools}>
-      <Tabs current={title} links={{ Volumes: href("volumes"), Snapshots: href("volumes", "snapshots") }} />
+      <Tabs current={title} links={Object.fromEntries(views.map((view) => [view.title, volumesHref(view.name)]))} />
       <Await {...loaded}>{(data) => <View {...data} />}</Await>
     </Page>
   );

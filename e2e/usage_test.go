@@ -68,7 +68,7 @@ func TestUsageAgreesWithVirsh(t *testing.T) {
 	before := domstats()
 	// The load lasts for several samples, so that one which comes late hardly changes the sums.
 	guest.run(fmt.Sprintf(`while :; do :; done & end=$(($(date +%%s) + 35))
-		while [ $(date +%%s) -lt $end ]; do wget -qO /root/file http://%s/; sync; done; kill $!`, files.Addr()))
+		while [ $(date +%%s) -lt $end ]; do wget -qO /download http://%s/; sync; done; kill $!`, files.Addr()))
 	t.Log("\n" + f.cli("instance", "top", "-host", "host-1") + "\n" + f.cli("host", "top"))
 	h := f.awaitSample("instances/" + view.ID)
 	after := domstats()
@@ -96,11 +96,12 @@ func TestUsageFollowsInstancesAndHosts(t *testing.T) {
 	a, b := f.clients[0], f.clients[1]
 	id := f.runOn(a, flavor, "keep")
 	path := "instances/" + id
-	f.cli("job", "run", writeJob(t, fmt.Sprintf(`count = 2
-		flavor = %q
+	f.cli("flavor", "create", "-vcpus", "1", "-memory", "128", "-disk", "1", "with-disk")
+	f.cli("job", "run", writeJob(t, `count = 2
+		flavor = "with-disk"
 		image  = "test"
 		spread "host" {}
-		update { min_healthy_time = "0s" }`, flavor)))
+		update { min_healthy_time = "0s" }`))
 	index := func() uint64 {
 		var self api.Self
 		require.NoError(t, f.native("/v1/agent/self", &self))

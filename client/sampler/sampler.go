@@ -209,7 +209,8 @@ func traffic(before, after []usage.Device) (sum usage.Device, ok bool) {
 			continue
 		}
 		old := before[i]
-		if d.ReadBytes < old.ReadBytes || d.WriteBytes < old.WriteBytes || d.Reads < old.Reads || d.Writes < old.Writes {
+		if d.ReadBytes < old.ReadBytes || d.WriteBytes < old.WriteBytes ||
+			d.Reads < old.Reads || d.Writes < old.Writes {
 			return sum, false
 		}
 		sum.ReadBytes += d.ReadBytes - old.ReadBytes

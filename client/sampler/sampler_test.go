@@ -46,7 +46,8 @@ func inBed(t *testing.T, test func(*testing.T, *bed)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		before := time.Now().Add(-time.Second)
-		b := &bed{t: t, file: filepath.Join(t.TempDir(), "usage"), started: map[string]time.Time{"a": before, "b": before}}
+		b := &bed{t: t, file: filepath.Join(t.TempDir(), "usage"),
+			started: map[string]time.Time{"a": before, "b": before}}
 		b.start()
 		defer func() { b.stop() }()
 		time.Sleep(5 * time.Second) // virtual time; keeps the test's steps between the samples

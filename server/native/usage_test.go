@@ -21,7 +21,8 @@ func measuredWorld(t *testing.T) (w *world, busy structs.InstanceID) {
 	w = newWorld(t)
 	busy = w.create("p1", "busy")
 	guests := map[structs.InstanceID]*usage.Sample{
-		busy:                      {Use: usage.Point{1, 10}, CPUTime: 5e9, Disks: []usage.Device{{Device: "vda", WriteBytes: 7}}},
+		busy: {Use: usage.Point{1, 10}, CPUTime: 5e9,
+			Disks: []usage.Device{{Device: "vda", WriteBytes: 7}}},
 		w.create("p1", "idle"):    {Use: usage.Point{0, 20}},
 		w.create("p2", "foreign"): {Use: usage.Point{2, 5}},
 		"moved-away":              {Use: usage.Point{9, 99}},

@@ -35,7 +35,7 @@ test("instances, jobs and hosts show what they use", async ({ page, open, cloud 
   await open("demo", `instances/${id}`);
   await expect(usage.getByRole("img", { name: /CPUs: at most 0\.\d\d/ })).toBeVisible();
   await expect(usage).toContainText("Uptime");
-  await expect(usage).toContainText("used 256 MiB of 512 MiB");
+  await expect(usage).toContainText("used 64 MiB of 128 MiB");
   await open("demo", "instances");
   await sortBy("CPUs");
   await audit(page, "usage-instances");
@@ -43,7 +43,7 @@ test("instances, jobs and hosts show what they use", async ({ page, open, cloud 
   await open("demo", "jobs/shop");
   await tab(page, "Usage");
   await usage.getByLabel("Period").selectOption("month");
-  await expect(usage).toContainText("used 768 MiB of 1.5 GiB");
+  await expect(usage).toContainText("used 192 MiB of 384 MiB");
   await audit(page, "usage-job");
 
   await open("admin", "hosts?view=table");
@@ -59,24 +59,25 @@ test("instances, jobs and hosts show what they use", async ({ page, open, cloud 
 test("a day has its gaps, and the pointer reads a value", async ({ page, open, cloud }) => {
   const id = await cloud.run("demo", "db");
   // No test can wait for a day, so this one fills the server's answer.
-  await page.route("**/metrics?range=24h", async (route) => {
-    const history: UsageHistory = await cloud.api("demo", "GET", `/v1/instances/${id}/metrics?range=24h`);
-    history.warnings = ["a host cannot measure its guests"];
-    for (const [i, point] of history.points.entries()) {
-      const load = 0.5 + Math.sin(i / 20) / 3;
-      if (i > 100 && i < 160) continue;
-      Object.assign(point, { cpus_used: load, memory_used_bytes: 4e8 * load, received_bytes: 1e6 * load });
-      Object.assign(point, { sent_bytes: 3e6 * load, disk_read_bytes: 0, disk_write_bytes: 2e5 / load });
-    }
-    await route.fulfill({ json: history });
-  });
+  const history: UsageHistory = await cloud.api("demo", "GET", `/v1/instances/${id}/metrics?range=24h`);
+  history.warnings = ["a host cannot measure its guests"];
+  for (const [i, point] of history.points.entries()) {
+    const load = 0.5 + Math.sin(i / 20) / 3;
+    if (i > 100 && i < 160) continue;
+    Object.assign(point, { cpus_used: load, memory_used_bytes: 1e8 * load, received_bytes: 1e6 * load });
+    Object.assign(point, { sent_bytes: 3e6 * load, disk_read_bytes: 0, disk_write_bytes: 2e5 / load });
+  }
+  await page.route("**/metrics?range=24h", (route) => route.fulfill({ json: history }));
   await page.setViewportSize({ width: 1280, height: 1100 });
   await open("demo", `instances/${id}?range=24h`);
   await expect(region(page, "Usage")).toContainText("a host cannot measure its guests");
   const memory = page.getByRole("figure", { name: "Memory" });
-  await memory.locator(".u-over").hover();
-  await expect(memory).toContainText("used – of");
-  await memory.locator(".u-over").hover({ position: { x: 20, y: 20 } });
-  await expect(page.getByRole("figure", { name: "CPUs" })).toContainText(/busy 0\.[78]/);
+  // New data takes the pointer's mark away.
+  await expect(async () => {
+    await memory.locator(".u-over").hover();
+    await expect(memory).toContainText("used – of", { timeout: 2000 });
+    await memory.locator(".u-over").hover({ position: { x: 20, y: 20 } });
+    await expect(page.getByRole("figure", { name: "CPUs" })).toContainText(/busy 0\.[78]/, { timeout: 2000 });
+  }).toPass();
   await audit(page, "usage-instance");
 });

@@ -23,13 +23,17 @@ function Graph({ title, history, lines, of, ...scale }: GraphProps) {
   const element = useRef<HTMLDivElement>(null);
   const [pointed, onPoint] = useState<number | null>(null);
   const { data: plotter, error } = useLoad(() => import("./plot"));
-  const times = history.points.map((_, i) => millis(history.start) / 1000 + i * history.step_seconds);
-  const values = Object.values(lines).map((field) => history.points.map((point) => point[field]));
+  // A short history fills the graph, down to a sixth of the period.
+  const first = history.points.findIndex((point) => Object.values(point).some((value) => value !== null));
+  const skipped = Math.min(Math.max(first, 0), Math.floor((history.points.length * 5) / 6));
+  const points = history.points.slice(skipped);
+  const times = points.map((_, i) => millis(history.start) / 1000 + (skipped + i) * history.step_seconds);
+  const values = Object.values(lines).map((field) => points.map((point) => point[field]));
   useEffect(
     () => plotter?.draw(element.current as HTMLElement, { ...scale, data: [times, ...values], onPoint }),
     [plotter, history],
   );
-  const shown = history.points[pointed ?? -1] ?? history.current;
+  const shown = points[pointed ?? -1] ?? history.current;
   const known = values.flat().filter((value) => value !== null);
   const summary = known.length > 0 ? `at most ${scale.format(Math.max(...known))}` : "no samples";
   return (

@@ -51,7 +51,7 @@ export function draw(element: HTMLElement, { data, format, top, binary, onPoint 
     scales: { y: { range: (_, __, highest) => [0, Math.max(top, highest * 1.05)] } },
     series: [{}, line("accent", []), line("warn", [5, 2])].slice(0, data.length),
     axes: [
-      { ...axis, size: 24, space: 64, values: (_, ticks, __, ___, step) => ticks.map((t) => timeLabel(t, step)) },
+      { ...axis, size: 24, space: 48, values: (_, ticks, __, ___, step) => ticks.map((t) => timeLabel(t, step)) },
       { ...axis, size: 72, space: 24, values: (_, ticks) => ticks.map(format), ...(binary && { incrs: powersOfTwo }) },
     ],
     hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx ?? null)] },

@@ -96,8 +96,7 @@ func (f *Finder) List(ctx context.Context, q Query) (*api.ProblemList, error) {
 		}
 	}
 	if err != nil {
-		selected = append(selected, problem{key: key{notChecked, "", "state"}, since: now(), next: listPeers,
-			what: "No leader answers, so this list may be out of date"})
+		selected = sorted(append(selected, noLeader(now()))) // the scan may have yet to notice it
 	}
 	shown, counts := limited(selected)
 	list := &api.ProblemList{Problems: []api.CloudProblem{}, Counts: counts}

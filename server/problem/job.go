@@ -13,10 +13,11 @@ import (
 // so nothing else would end these problems.
 const pastFailureTime = 24 * time.Hour
 
-// ofJob returns a problem whose next command is `kilonova job VERB`.
-func ofJob(kind *Kind, k jobs.Key, verb string, since structs.Time, what string) problem {
-	return problem{key: key{kind, k.ProjectID, k.Job}, what: what, since: since, next: command("job "+verb, k.Job),
-		nextOutside: command("job "+verb+" -project", string(k.ProjectID), k.Job)}
+// ofJob returns a problem whose next command is `kilonova job VERB JOB [SLOT]`.
+func ofJob(kind *Kind, k jobs.Key, verb string, since structs.Time, what string, slot ...string) problem {
+	args := append([]string{string(k.ProjectID), k.Job}, slot...)
+	return problem{key: key{kind, k.ProjectID, k.Job}, what: what, since: since,
+		next: command("job "+verb, args[1:]...), nextOutside: command("job "+verb+" -project", args...)}
 }
 
 func ofSlots(rd state.Reader, _ structs.Time) (all []problem) {
@@ -113,18 +114,18 @@ func ofRuns(rd state.Reader, _ structs.Time) (all []problem) {
 		if len(failed) == 0 || jobs.Get(rd, k).Goal != jobs.Running {
 			continue
 		}
-		last := failed[len(failed)-1]
-		what := fmt.Sprintf("Run %d of job %s has failed", last.Number, k.Job)
-		all = append(all, ofJob(runFailed, k, "logs", failed[0].EndedAt, because(what, failureOf(rd, last))))
+		all = append(all, ofRun(rd, failed[len(failed)-1], failed[0].EndedAt))
 	}
 	return all
 }
 
-func failureOf(rd state.Reader, run *jobs.Run) string {
+// ofRun names a failed slot in the next command, which otherwise prints the logs of the newest run.
+func ofRun(rd state.Reader, run *jobs.Run, since structs.Time) problem {
+	what := fmt.Sprintf("Run %d of job %s has failed", run.Number, run.Job)
 	for s := range jobs.RunSlots(rd, run) {
 		if s.State == jobs.SlotFailed {
-			return s.Reason
+			return ofJob(runFailed, run.Key, "logs", since, because(what, s.Reason), s.Name())
 		}
 	}
-	return ""
+	return ofJob(runFailed, run.Key, "logs", since, what)
 }

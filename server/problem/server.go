@@ -18,6 +18,10 @@ var listPeers = command("operator raft list-peers")
 
 // ofServers asks each server, because only that knows its health, duties and certificates.
 func (f *Finder) ofServers(ctx context.Context) (all []problem, _ time.Duration, _ error) {
+	// This waits for the end of an ordinary election, during which all servers call themselves unhealthy.
+	if !f.leaderAnswers(ctx) {
+		all = append(all, noLeader(0))
+	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, p := range f.core.Survey(ctx) {
@@ -30,6 +34,18 @@ func (f *Finder) ofServers(ctx context.Context) (all []problem, _ time.Duration,
 		all = append(all, f.ofServer(p.Answer)...)
 	}
 	return all, 0, nil
+}
+
+func (f *Finder) leaderAnswers(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	_, err := f.core.Read(ctx)
+	return err == nil
+}
+
+func noLeader(since structs.Time) problem {
+	return problem{key: key{notChecked, "", "state"}, since: since, next: listPeers,
+		what: "No leader answers, so this list may be out of date"}
 }
 
 // nameOf returns the name that gossip has for a server, or else its address.
@@ -48,8 +64,12 @@ func (f *Finder) ofServer(s *structs.ServerIdentity) (all []problem) {
 		all = append(all, problem{key: key{serverUnhealthy, "", name}, next: listPeers,
 			what: because("Server "+name+" cannot work", s.Problem)})
 	}
+	toLog := command("monitor")
+	if s.ID != f.core.Cluster().ServerID { // monitor needs the address of that server
+		toLog = command("server members")
+	}
 	for _, d := range s.FailingDuties {
-		all = append(all, problem{key: key{dutyFailing, "", name + "/" + d.Name}, next: command("monitor"),
+		all = append(all, problem{key: key{dutyFailing, "", name + "/" + d.Name}, next: toLog,
 			what: because("Duty "+d.Name+" fails on server "+name, d.Error)})
 	}
 	for _, c := range s.Expiring {

@@ -26,6 +26,9 @@ func ofVolumes(rd state.Reader, _ structs.Time) (all []problem) {
 		case volumes.InDoubt:
 			p.kind, p.what = volumeLost, name+" is in doubt: its copies are not verified since a restore"
 		case volumes.Degraded:
+			if onlyMoves(rd, v) {
+				continue
+			}
 			p.kind, p.what = volumeDegraded, name+" is degraded: a copy is stale, or on a host that is down"
 		default:
 			continue
@@ -35,18 +38,29 @@ func ofVolumes(rd state.Reader, _ structs.Time) (all []problem) {
 	return all
 }
 
+// onlyMoves reports whether a volume has as many good copies as it will keep. The new copy of a migration is stale
+// until it has the data, and the leaving one serves meanwhile.
+func onlyMoves(rd state.Reader, v *volumes.Volume) bool {
+	good, kept := 0, 0
+	for _, c := range v.Copies {
+		if s := volumes.GetStore(rd, c.HostID, v.Store); s != nil && s.DownAt == 0 && !c.Stale {
+			good++
+		}
+		if !c.Leaving {
+			kept++
+		}
+	}
+	return good >= kept
+}
+
 func ofStores(rd state.Reader, _ structs.Time) (all []problem) {
 	next := command("volume stores")
 	for s := range volumes.Stores(rd) {
-		reason := s.Problem
-		if s.Missing {
-			reason = "its host does not report it"
-		}
 		withItsHost := s.DownAt != 0 && !s.Missing // ofHosts reports that
 		retired := (s.Disabled || s.Missing) && s.Volumes == 0
-		if reason != "" && !withItsHost && !retired {
+		if s.Problem != "" && !withItsHost && !retired {
 			all = append(all, problem{key: key{storeDown, "", storeName(s)}, since: s.DownAt, next: next,
-				what: because("Volume store "+storeName(s)+" does not work", reason)})
+				what: because("Volume store "+storeName(s)+" does not work", s.Problem)})
 		}
 	}
 	for s := range volumes.Pools(rd) {
@@ -77,7 +91,8 @@ func (f *Finder) ofObjects(ctx context.Context) (all []problem, work time.Durati
 	}
 	for k, n := range buckets {
 		all = append(all, problem{key: k, next: command("operator lost-objects"),
-			what: fmt.Sprintf("No server has the data of %s in bucket %s", counted(n, "object"), k.subject)})
+			what: fmt.Sprintf("No server has the data of %s in bucket %s; an administrator can list the keys",
+				counted(n, "object"), k.subject)})
 	}
 	return all, time.Since(began), nil
 }

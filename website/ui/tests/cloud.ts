@@ -32,8 +32,8 @@ export class Cloud {
   readonly url = `http://${this.ip}:4746`;
   /** What the agent has printed. */
   output = "";
-  private agent?: ChildProcess;
-  private simulator?: ChildProcess;
+  agent?: ChildProcess;
+  simulator?: ChildProcess;
 
   constructor(
     private readonly hosts: number,
@@ -43,11 +43,11 @@ export class Cloud {
     writeFileSync(join(this.dir, "test.hcl"), settings);
   }
 
-  async start() {
+  async start(regions = this.regions) {
     const files = process.env.KILONOVA_UI_DIR ? ["-ui-dir", process.env.KILONOVA_UI_DIR] : [];
     const own = ["-data-dir", join(this.dir, "data"), "-bind", this.ip, "-config", join(this.dir, "test.hcl")];
     const flags = ["-dev", "-driver", "fake", "-name", "host", "-hosts", `${this.hosts}`, ...own, ...files];
-    this.agent = spawn(program, ["agent", ...flags, "-regions", `${this.regions}`]);
+    this.agent = spawn(program, ["agent", ...flags, "-regions", `${regions}`]);
     await this.read(this.agent, "is ready");
   }
 

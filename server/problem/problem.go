@@ -98,8 +98,8 @@ func compare(a, b problem) int {
 
 // view converts a problem for a caller whose token is for a project.
 func (p problem) view(own structs.ProjectID) api.CloudProblem {
-	v := api.CloudProblem{Kind: p.kind.Name, Severity: p.kind.Severity, ProjectID: string(p.project), Subject: p.subject,
-		What: clip.Line(p.what, maxWhat), Since: api.Time{Time: p.since.Time().UTC()}, Next: p.next}
+	v := api.CloudProblem{Kind: p.kind.Name, Severity: p.kind.Severity, ProjectID: string(p.project),
+		Subject: p.subject, What: clip.Line(p.what, maxWhat), Since: api.Time{Time: p.since.Time().UTC()}, Next: p.next}
 	if p.project != own {
 		v.Next = cmp.Or(p.nextOutside, p.next)
 	}

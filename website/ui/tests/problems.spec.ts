@@ -6,7 +6,7 @@ import { type Cloud, smallHosts, type User } from "./cloud";
 import { audit, test as base, expect, press } from "./fixtures";
 import { region } from "./steps";
 
-/** For each kind of problem, what its next command prints. null is for a command that is refused here. */
+/** For each kind of problem, what its next command prints. null is for a command that this user may not run. */
 type Kinds = Record<string, RegExp | null>;
 
 const allWell: Kinds = {};
@@ -266,34 +266,38 @@ test.describe(() => {
 });
 
 test.describe(() => {
-  test.use({ hosts: 0 });
+  test.use({ hosts: 0, settings: "tls { auto = true }" });
 
-  test("a cloud has no hosts, and its certificate ends", async ({ cloud, sees }) => {
-    await cloud.sh(
-      "admin",
-      `kilonova tls ca create
-      kilonova tls cert create -server -name new
-      printf '%s\\n' '[old]' database=index serial=serial policy=any copy_extensions=copy '[any]' >ca.cnf
-      touch index
-      openssl x509 -x509toreq -copy_extensions copy -in new.pem -key new-key.pem -out request
-      openssl ca -batch -config ca.cnf -name old -cert kilonova-ca.pem -keyfile kilonova-ca-key.pem -md sha256 \
-        -rand_serial -preserveDN -startdate 20200101000000Z -days 1 -in request -outdir . -notext -out server.pem`,
-    );
-    const tls = `tls {
-      rpc       = true
-      ca_file   = "${cloud.dir}/kilonova-ca.pem"
-      cert_file = "${cloud.dir}/server.pem"
-      key_file  = "${cloud.dir}/new-key.pem"
-    }`;
-    await restart(cloud, tls);
-    await sees("admin", { "no-hosts": null, "certificate-expires": /host +127/ }); // join tokens need tls.auto
-    await cloud.sh("admin", "cp new.pem server.pem");
-    cloud.agent?.kill("SIGHUP");
-    await sees("admin", { "no-hosts": null });
-    await restart(cloud, "");
-    await cloud.addHost();
+  test("a cloud has no hosts", async ({ cloud, sees }) => {
+    await sees("admin", { "no-hosts": /knjoin/ });
+    await cloud.joinHost(await cloud.sh("admin", "kilonova join-token create"));
     await sees("admin", allWell);
   });
+});
+
+test("a certificate has one day left", async ({ cloud, sees }) => {
+  await cloud.sh(
+    "admin",
+    `kilonova tls ca create
+    kilonova tls cert create -server -client -name new
+    printf '%s\\n' '[old]' database=index serial=serial policy=any copy_extensions=copy '[any]' >ca.cnf
+    touch index
+    openssl x509 -x509toreq -copy_extensions copy -in new.pem -key new-key.pem -out request
+    openssl ca -batch -config ca.cnf -name old -cert kilonova-ca.pem -keyfile kilonova-ca-key.pem -md sha256 \
+      -rand_serial -preserveDN -startdate 20200101000000Z -days 1 -in request -outdir . -notext -out server.pem`,
+  );
+  const tls = `tls {
+    rpc       = true
+    ca_file   = "${cloud.dir}/kilonova-ca.pem"
+    cert_file = "${cloud.dir}/server.pem"
+    key_file  = "${cloud.dir}/new-key.pem"
+  }`;
+  await restart(cloud, tls);
+  await sees("admin", { "certificate-expires": /host +127/ });
+
+  await cloud.sh("admin", "cp new.pem server.pem");
+  cloud.agent?.kill("SIGHUP");
+  await sees("admin", allWell);
 });
 
 test.describe(() => {

@@ -58,6 +58,8 @@ function pageOf({ kind, subject, project_id }: CloudProblem): string | undefined
       return href("jobs", subject) + query({ project: foreign && project_id });
     case "volume":
       return href("volumes") + everywhere;
+    case "objects":
+      return foreign ? undefined : href("buckets", subject);
     case "backup":
       return (kind === "backup-overdue" ? href("backups", "policies") : href("backups")) + everywhere;
     case "balancer":

@@ -7,12 +7,15 @@ import (
 	"maps"
 	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
+	"github.com/prometheus/procfs"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -39,8 +42,8 @@ func measure[T any](ctx context.Context, h *host, f func(*session) (T, error)) (
 	return result, err
 }
 
-// turns decides which guests are asked for their details: memory, disks and interfaces. That takes 30 times as long
-// as reading their processor time, so all guests of a large host would need a tenth of a processor.
+// turns decides which guests are asked for their details: memory, disks and interfaces. That takes about 10 ms
+// for each, so all guests of a large host would need a tenth of a processor.
 type turns struct {
 	mu     sync.Mutex // held during ReadCounters
 	round  int
@@ -50,7 +53,8 @@ type turns struct {
 type turn struct {
 	domain  golibvirt.Domain
 	started time.Time
-	round   int // in which it was last asked
+	process *procfs.Proc // nil if unknown
+	round   int          // in which it was last asked
 	// cpu is its last processor time, and cpuAsked that of the round in which it was asked.
 	cpu, cpuAsked time.Duration
 }
@@ -81,7 +85,7 @@ func (d *Driver) ReadCounters(ctx context.Context) ([]driver.GuestCounters, erro
 	if err != nil {
 		return nil, err
 	}
-	// The default keeps a round below 150 ms with up to 200 guests. See BenchmarkReadCounters.
+	// The default keeps a round near 1 % of the time between two. See BenchmarkReadCounters.
 	details, err := h.details(ctx, h.turns.pick(guests, cmp.Or(h.cfg.GuestsPerSample, max(8, 16-len(guests)/25))))
 	if err != nil {
 		return nil, err
@@ -91,14 +95,7 @@ func (d *Driver) ReadCounters(ctx context.Context) ([]driver.GuestCounters, erro
 		c := details[g.domain].counters()
 		c.InstanceID, c.StartedAt = instanceOf(g.domain), g.started
 		c.Deferred = g.round != h.turns.round
-		complete, err := measure(ctx, h, func(s *session) (driver.GuestCounters, error) {
-			_, _, memoryKiB, _, cpuTime, err := s.DomainGetInfo(g.domain) // does not ask QEMU
-			c.CPUTime = time.Duration(cpuTime)
-			if h.cfg.containers() {
-				c.MemoryBytes, c.Deferred = int64(memoryKiB)<<10, false
-			}
-			return c, err
-		})
+		complete, err := h.withCPUTime(ctx, g, c)
 		if isKind(err, driver.KindTimeout) || isKind(err, driver.KindUnavailable) || ctx.Err() != nil {
 			return nil, cmp.Or(err, ctx.Err())
 		} else if err != nil {
@@ -111,6 +108,44 @@ func (d *Driver) ReadCounters(ctx context.Context) ([]driver.GuestCounters, erro
 		all = append(all, complete)
 	}
 	return all, nil
+}
+
+// withCPUTime completes c. It reads the file in /proc that libvirtd would read, which takes a tenth of the time.
+func (h *host) withCPUTime(ctx context.Context, g *turn, c driver.GuestCounters) (driver.GuestCounters, error) {
+	if g.process == nil {
+		g.process = h.processOf(g.domain)
+	}
+	if g.process != nil {
+		stat, err := g.process.Stat()
+		c.CPUTime = time.Duration(stat.CPUTime() * float64(time.Second))
+		return c, err
+	}
+	return measure(ctx, h, func(s *session) (driver.GuestCounters, error) {
+		_, _, memoryKiB, _, cpuTime, err := s.DomainGetInfo(g.domain) // does not ask QEMU
+		c.CPUTime = time.Duration(cpuTime)
+		if h.cfg.containers() {
+			c.MemoryBytes, c.Deferred = int64(memoryKiB)<<10, false
+		}
+		return c, err
+	})
+}
+
+// processOf returns the QEMU of a domain, or nil if the driver cannot see it, as from another namespace.
+func (h *host) processOf(domain golibvirt.Domain) *procfs.Proc {
+	text, _ := os.ReadFile(filepath.Join(filepath.Dir(h.meter.sockets[0]), "qemu", domain.Name+".pid"))
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return nil
+	}
+	process, err := procfs.NewProc(pid)
+	if err != nil {
+		return nil
+	}
+	arguments, _ := process.CmdLine()
+	if !slices.Contains(arguments, instanceOf(domain)) {
+		return nil
+	}
+	return &process
 }
 
 // runningGuests updates and returns the guests of h.turns.

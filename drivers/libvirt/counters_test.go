@@ -6,9 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -44,11 +41,9 @@ func (h *testHost) written(spec *driver.InstanceSpec, device string) (bytes int6
 }
 
 func (h *testHost) qemuPID(spec *driver.InstanceSpec) int {
-	text, err := os.ReadFile(filepath.Join(h.bed.dir, "v/run/qemu", h.guest(spec).domain.Name+".pid"))
-	must(h.t, err)
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	must(h.t, err)
-	return pid
+	process := h.host.processOf(h.guest(spec).domain)
+	require.NotNil(h.t, process)
+	return process.PID
 }
 
 // TestCountersBesideAStuckGuest is not parallel, because other tests ask libvirtd about all its guests.
@@ -129,17 +124,19 @@ func BenchmarkReadCounters(b *testing.B) {
 		pids["qemu"] = append(pids["qemu"], h.qemuPID(spec))
 	}
 	h.counters()
-	before := map[string]time.Duration{}
-	for name := range pids {
-		before[name] = processorTime(b, pids[name])
-	}
-	for b.Loop() {
-		require.Len(b, h.counters(), *measuredGuests)
-	}
-	for name := range pids {
-		used := processorTime(b, pids[name]) - before[name]
-		b.ReportMetric(used.Seconds()*1000/float64(b.N), name+"-ms")
-	}
+	b.Run(fmt.Sprint(*measuredGuests), func(b *testing.B) {
+		before := map[string]time.Duration{}
+		for name := range pids {
+			before[name] = processorTime(b, pids[name])
+		}
+		for b.Loop() {
+			require.Len(b, h.counters(), *measuredGuests)
+		}
+		for name := range pids {
+			used := processorTime(b, pids[name]) - before[name]
+			b.ReportMetric(used.Seconds()*1000/float64(b.N), name+"-ms")
+		}
+	})
 }
 
 func processorTime(t testing.TB, pids []int) (sum time.Duration) {

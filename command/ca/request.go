@@ -86,6 +86,10 @@ func ReadCertificate(path string) (*x509.Certificate, error) {
 // Remaining returns the part of a certificate's lifetime that is left: 1 when it is new, and 0 or
 // less when it has expired.
 func Remaining(cert *x509.Certificate, now time.Time) float64 {
-	lifetime := max(cert.NotAfter.Sub(cert.NotBefore)-clockSkew, time.Second)
-	return float64(cert.NotAfter.Sub(now)) / float64(lifetime)
+	return float64(cert.NotAfter.Sub(now)) / float64(Lifetime(cert))
+}
+
+// Lifetime returns the time for which a certificate was issued, without the allowance for wrong clocks.
+func Lifetime(cert *x509.Certificate) time.Duration {
+	return max(cert.NotAfter.Sub(cert.NotBefore)-clockSkew, time.Second)
 }

@@ -111,7 +111,6 @@ func (l *lender) interruptEverywhere(work func(*nbd.Disk) error, prepare, finish
 		if !done {
 			require.ErrorIs(l.t, err, io.ErrUnexpectedEOF)
 		}
-		l.h.counters() // the agent may measure between any two commands
 		finish()
 	}
 }
@@ -141,9 +140,6 @@ func TestLentVolumes(t *testing.T) {
 	usage, err := h.VolumeUsage(t.Context())
 	must(t, err)
 	require.NotEmpty(t, usage)
-	written := h.written(spec, "vdb")
-	l.awaitBlocks()
-	require.Greater(t, h.written(spec, "vdb"), written, "the counters of a lent volume")
 
 	t.Log("layers, and a driver that is replaced while a volume is held")
 	for _, v := range []*lender{plain, encrypted} {

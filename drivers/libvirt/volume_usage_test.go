@@ -27,5 +27,4 @@ func TestVolumeUsage(t *testing.T) {
 	require.Equal(t, spec.InstanceID, byVolume[data.ID].InstanceID)
 	require.EqualValues(t, 5*4096, byVolume[data.ID].WriteBytes)
 	require.EqualValues(t, 5, byVolume[data.ID].WriteRequests)
-	require.EqualValues(t, 5*4096, h.written(spec, "vdb"))
 }

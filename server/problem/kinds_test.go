@@ -98,7 +98,7 @@ func (c *cloud) loseObject() {
 	c.lost = []objectstore.LostObject{{Bucket: bucket}}
 }
 
-// causes has a state for each kind. problems.spec.ts and TestProblems in e2e cause them with the built program.
+// causes has a state for each kind. problems.spec.ts and TestProblemsOfServers cause most with the built program.
 var causes = map[*Kind]func(*cloud){
 	serverDown:      func(c *cloud) { c.server = nil },
 	serverUnhealthy: func(c *cloud) { c.server.Problem = "there is no leader" },
@@ -211,8 +211,8 @@ func TestTheseAreNoProblems(t *testing.T) {
 			c.put("job_deployments", &jobs.Deployment{Key: shop, Version: 1, Status: jobs.DeploymentFailed,
 				EndedAt: lastWeek})
 		},
-		"a failed run before a complete one": func(c *cloud) { c.addRuns(jobs.Running, jobs.RunFailed, jobs.RunComplete) },
-		"a failed run of a stopped job":      func(c *cloud) { c.addRuns(jobs.Stopped, jobs.RunFailed) },
+		"a failed run before a good one": func(c *cloud) { c.addRuns(jobs.Running, jobs.RunFailed, jobs.RunComplete) },
+		"a failed run of a stopped job":  func(c *cloud) { c.addRuns(jobs.Stopped, jobs.RunFailed) },
 		"the certificate of a deleted host": func(c *cloud) {
 			c.server.Expiring = []structs.ExpiringCertificate{{Host: "gone"}}
 		},

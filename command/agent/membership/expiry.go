@@ -90,7 +90,7 @@ func (m *Member) Expiring() (all []structs.ExpiringCertificate) {
 	m.expiry.mu.Lock()
 	defer m.expiry.mu.Unlock()
 	for use, w := range m.expiry.own {
-		add(structs.ExpiringCertificate{Use: use, File: w.file}, w.cert.NotAfter, w.cert.NotAfter.Sub(w.cert.NotBefore))
+		add(structs.ExpiringCertificate{Use: use, File: w.file}, w.cert.NotAfter, ca.Lifetime(w.cert))
 	}
 	for name, r := range m.expiry.hosts {
 		if r.expires != 0 && now.Sub(r.at) <= reportAge {

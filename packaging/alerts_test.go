@@ -64,6 +64,9 @@ var alertCases = map[string][]series{
 	"KilonovaNoLeader": {
 		{`kilonova_server_leader{instance="a"}`, "1x90", "0x90"},
 		{`kilonova_server_leader{instance="b"}`, "0x90", "0x90"}},
+	"KilonovaObjectsLost": {
+		{"kilonova_objects_lost", "3x90", "3x90"},
+		{`kilonova_problems{kind="not-checked"}`, "0x90", "1x90"}},
 	"KilonovaElections": {{"kilonova_raft_term", "2x80 3x10", "2+1x90"}},
 	"KilonovaServerBehind": {
 		{"kilonova_raft_commit_index", "5+100x90", "5+100x90"},

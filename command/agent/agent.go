@@ -375,7 +375,6 @@ func (a *agent) newServer() error {
 	if err != nil {
 		return err
 	}
-	a.images = unpack.WithImports(a.images)
 	cfg.ImageSource = a.images.Stores.OpenElsewhere
 	cfg.BackupSink = a.putBackup
 	cfg.Expiring = a.member.Expiring
@@ -383,6 +382,7 @@ func (a *agent) newServer() error {
 	if a.server, err = cluster.NewServer(cfg, a.rpc, a.pool); err != nil {
 		return err
 	}
+	a.images = unpack.WithImports(a.images, a.server.Stale)
 	a.newFederation()
 	if err := a.openObjects(cfg.DataDir); err != nil {
 		return err

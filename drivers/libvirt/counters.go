@@ -87,7 +87,9 @@ func (d *Driver) ReadCounters(ctx context.Context) ([]driver.GuestCounters, erro
 	}
 	// The default keeps a round near 1 % of the time between two. See BenchmarkReadCounters.
 	details, err := h.details(ctx, h.turns.pick(guests, cmp.Or(h.cfg.GuestsPerSample, max(8, 16-len(guests)/25))))
-	if err != nil {
+	if isKind(err, driver.KindTimeout) { // several QEMUs hang, and the processor time needs none of them
+		h.log.Warn("cannot measure the memory and devices of guests", "error", err)
+	} else if err != nil {
 		return nil, err
 	}
 	var all []driver.GuestCounters
@@ -150,7 +152,8 @@ func (h *host) processOf(domain golibvirt.Domain) *procfs.Proc {
 
 // runningGuests updates and returns the guests of h.turns.
 func (h *host) runningGuests(ctx context.Context) ([]*turn, error) {
-	domains, err := measure(ctx, h, func(s *session) ([]golibvirt.Domain, error) {
+	// Not on the link meter, whose slots may all wait for stuck guests.
+	domains, err := call(ctx, h.link, "list the guests", func(s *session) ([]golibvirt.Domain, error) {
 		domains, _, err := s.ConnectListAllDomains(1, golibvirt.ConnectListDomainsActive)
 		return domains, err
 	})

@@ -27,10 +27,14 @@ func TestCountersOfLentVolumes(t *testing.T) {
 	requireCounted("on NBD")
 
 	// The agent may measure between any two commands that change the path.
-	hold := func(d *nbd.Disk) error { return cmp.Or(d.AddWall(), d.Flush(), d.Close()) }
-	v.interruptEverywhere(hold, v.lend, func() {
+	hold := func(d *nbd.Disk) error { return cmp.Or(d.AddWall(), d.Close()) }
+	v.interruptEverywhere(hold, func() {
+		v.lend()
+		must(t, h.Pause(t.Context(), &next(spec).InstanceRef))
+	}, func() {
 		h.counters()
 		v.takeBack(func() { h.counters() })
+		must(t, h.Unpause(t.Context(), &next(spec).InstanceRef))
 	})
 	v.lend()
 	requireCounted("lent")

@@ -163,6 +163,9 @@ func (d *Disk) extract(head []byte) ([]byte, error) {
 		return nil, d.noDiskIn(kind)
 	}
 	d.member, d.data = m, m.data
+	if d.MaxBytes > 0 { // a sparse member can be far larger than its archive
+		d.data = &bounded{disk: d, r: d.data}
+	}
 	d.Least = m.size
 	if preview != nil {
 		_, _ = preview.nextDisk() // m, which was read without an error

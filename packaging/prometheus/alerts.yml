@@ -34,6 +34,14 @@ groups:
         annotations:
           summary: The cluster has no leader.
           runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/problems.md#server-down
+      - alert: KilonovaObjectsLost
+        # The list of problems finds lost objects only while all servers answer.
+        expr: kilonova_objects_lost > 0 unless on (job, instance) kilonova_problems{kind="not-checked"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Server {{ $labels.instance }} has found objects without data.
+          runbook_url: https://github.com/kilonova-cloud/kilonova/blob/main/website/docs/problems.md#objects-lost
       - alert: KilonovaElections
         expr: max without (instance) (changes(kilonova_raft_term[30m])) > 5
         labels: {severity: warning}

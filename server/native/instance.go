@@ -89,10 +89,10 @@ func hostIsDown(st state.Reader, i *instances.Instance) bool {
 // hostReachability selects the events that change the result of hostIsDown for all instances of a host.
 var hostReachability = event.Want{Table: "hosts", Project: nomadlike.HostReachability}
 
-// instancesOfDownHosts takes time by the number of hosts, not by that of all instances.
+// instancesOfDownHosts takes time by the number of impaired hosts, not by that of all instances.
 func instancesOfDownHosts(st state.Reader) iter.Seq[*instances.Instance] {
 	var found []*instances.Instance
-	for h := range instances.Hosts(st) {
+	for h := range instances.ImpairedHosts(st) {
 		if !h.Reachable() {
 			found = slices.AppendSeq(found, instances.InstancesOnHost(st, h.ID))
 		}

@@ -3,6 +3,7 @@ package problem
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,6 +65,7 @@ func (c *cloud) list(q Query) *api.ProblemList {
 	for _, s := range c.finder.scans {
 		c.finder.scanOnce(c.t.Context(), s)
 	}
+	c.finder.notBefore = time.Time{} // a busy machine makes any list costly
 	list, err := c.finder.List(c.t.Context(), q)
 	require.NoError(c.t, err)
 	return list

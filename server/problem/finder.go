@@ -23,6 +23,9 @@ const (
 	leaderWait = 3 * time.Second
 	// reuseFor is how long a list answers further requests while the state is the same.
 	reuseFor = time.Second
+	// A list that takes longer than costlyList, as in a large outage, serves for ten times as long as it took, even if
+	// the state changes. Open overviews would otherwise occupy a processor.
+	costlyList = 200 * time.Millisecond
 )
 
 // check finds problems in a state.
@@ -46,24 +49,26 @@ type Finder struct {
 
 	mu sync.Mutex // also guards the results of the scans
 	// last is the newest list, which is constant. It is that of the state at index, and serves until expires.
-	last    []problem
-	index   uint64
-	expires time.Time
+	last      []problem
+	index     uint64
+	expires   time.Time
+	notBefore time.Time // of the next list, after a costly one
 }
 
 // New returns a Finder. Its list has the problem not-checked for each scan until Run has completed that.
 func New(core nomadlike.Core, o Options) *Finder {
 	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())
 	f := &Finder{core: core, opts: o}
-	f.addScan("servers", f.ofServers)
-	f.addScan("volume stores", f.scanOf(ofStores))
-	f.addScan("load balancers", f.scanOf(ofBalancers))
-	f.addScan("backup policies", f.scanOf(ofPolicies))
+	f.addScan(scan{name: "servers", find: f.ofServers})
+	f.addScan(scan{name: "volume stores", find: f.scanOf(ofStores)})
+	f.addScan(scan{name: "volumes", find: f.scanOf(ofVolumeErrors), ofProjects: true})
+	f.addScan(scan{name: "load balancers", find: f.scanOf(ofBalancers), ofProjects: true})
+	f.addScan(scan{name: "backup policies", find: f.scanOf(ofPolicies), ofProjects: true})
 	if o.LostObjects != nil {
-		f.addScan("objects", f.ofObjects)
+		f.addScan(scan{name: "objects", find: f.ofObjects, ofProjects: true})
 	}
 	if o.Regions != nil {
-		f.addScan("regions", f.ofRegions)
+		f.addScan(scan{name: "regions", find: f.ofRegions})
 	}
 	return f
 }
@@ -93,6 +98,9 @@ func (f *Finder) List(ctx context.Context, q Query) (*api.ProblemList, error) {
 	for _, p := range f.current(rd) {
 		if q.Cloud || (p.project == q.Project && p.project != "") {
 			selected = append(selected, p)
+		} else if p.toProjects != "" {
+			p.what, p.next = p.toProjects, command("status")
+			selected = append(selected, p)
 		}
 	}
 	if err != nil {
@@ -110,12 +118,19 @@ func (f *Finder) List(ctx context.Context, q Query) (*api.ProblemList, error) {
 	return list, nil
 }
 
-// current returns the list for a state that is at least as new as rd. Callers that wait for each other share one.
+// current returns the list for a state that is at least as new as rd, unless that is costly. Callers that wait for
+// each other share one.
 func (f *Finder) current(rd state.Reader) []problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.index < rd.Index() || !time.Now().Before(f.expires) {
-		f.compute(f.core.Stale())
+	began := time.Now()
+	fresh := f.index >= rd.Index() && began.Before(f.expires)
+	if fresh || began.Before(f.notBefore) {
+		return f.last
+	}
+	f.compute(f.core.Stale())
+	if took := time.Since(began); took > costlyList {
+		f.notBefore = began.Add(10 * took)
 	}
 	return f.last
 }

@@ -46,6 +46,14 @@ func TestFailedScanKeepsItsProblems(t *testing.T) {
 	require.Equal(t, "The objects were not checked: a server is silent", after[1].What)
 }
 
+func TestProjectLearnsOfAHostThatIsForcedDown(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.addHost(func(h *instances.Host) { h.ForcedDown = true })
+	c.put("instances", instance("1", instances.VMActive))
+	require.Equal(t, map[string]int{"instances-unknown": 1}, c.list(Query{Project: "p"}).Counts)
+}
+
 func TestLongListHidesNothingFromAProject(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)

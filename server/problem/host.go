@@ -23,6 +23,9 @@ func ofHosts(rd state.Reader, _ structs.Time) (all []problem) {
 	}
 	var down []*instances.Host
 	for h := range instances.ImpairedHosts(rd) {
+		if !h.Reachable() {
+			down = append(down, h)
+		}
 		guests := int(instances.GetHostUsage(rd, h.ID).Instances)
 		p := problem{key: key{subject: h.Name}, next: command("host status", h.Name)}
 		switch {
@@ -31,7 +34,6 @@ func ofHosts(rd state.Reader, _ structs.Time) (all []problem) {
 		case h.Status == instances.HostDown:
 			p.kind, p.since = hostDown, h.StatusAt
 			p.what = fmt.Sprintf("Host %s is down, with %s on it", h.Name, counted(guests, "instance"))
-			down = append(down, h)
 		case h.Defect() != "":
 			p.kind, p.what = hostUnhealthy, because("Host "+h.Name+" is unhealthy", h.Defect())
 		default:
@@ -46,9 +48,13 @@ func ofHosts(rd state.Reader, _ structs.Time) (all []problem) {
 func ofDownHosts(rd state.Reader, down []*instances.Host) (all []problem) {
 	projects := tallies[structs.ProjectID]{}
 	for _, h := range down {
+		since := h.StatusAt
+		if h.Status != instances.HostDown { // it is forced down, and the state has no time for that
+			since = 0
+		}
 		for ins := range instances.InstancesOnHost(rd, h.ID) {
 			if ins.Counts() {
-				projects.add(ins.ProjectID, ins.Name, h.StatusAt)
+				projects.add(ins.ProjectID, ins.Name, since)
 			}
 		}
 	}

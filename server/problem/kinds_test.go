@@ -109,7 +109,7 @@ var causes = map[*Kind]func(*cloud){
 	regionDown:       func(c *cloud) { c.regions = []federation.Status{{Region: east, Err: errors.New("silent")}} },
 	regionHeld:       func(c *cloud) { c.regions = []federation.Status{{Region: east, Hold: "it went back"}} },
 	regionBehind:     func(c *cloud) { c.regions = []federation.Status{{Region: east, Lag: time.Hour}} },
-	notChecked:       func(c *cloud) { c.Unready = errors.New("no leader") },
+	notChecked:       func(c *cloud) { c.Unready = errors.New("node-h is silent") },
 	noHosts:          func(c *cloud) { c.Write(func(tx *state.Txn) { instances.DeleteHost(tx, "h") }) },
 	hostDown:         (*cloud).loseHost,
 	instancesUnknown: (*cloud).loseHost,
@@ -146,6 +146,11 @@ var causes = map[*Kind]func(*cloud){
 	storeDown:        func(c *cloud) { c.addStore(50, "not mounted") },
 	storeFull:        func(c *cloud) { c.addStore(4, "") },
 	objectsLost:      (*cloud).loseObject,
+	volumeError: func(c *cloud) {
+		v := &volumes.Volume{}
+		v.ProjectID, v.Status = "p", volumes.ErrorDeleting
+		c.put("volumes", v)
+	},
 	backupDamaged: func(c *cloud) {
 		c.put("backups", &backups.Backup{ID: "b", ProjectID: "p", Status: backups.Damaged, Error: "on node-h"})
 	},
@@ -178,10 +183,12 @@ func TestEachKindComesAndGoes(t *testing.T) {
 				p.ProjectID, p.Severity, p.Subject))
 
 			own := c.list(Query{Project: "p", Own: "p"}).Problems
-			require.Equal(t, p.ProjectID == "p", slices.ContainsFunc(own, ofKind))
+			require.Equal(t, p.ProjectID == "p" || kind == notChecked, slices.ContainsFunc(own, ofKind))
 			require.NotContains(t, fmt.Sprint(own), "node-", "members see no host")
-			require.Empty(t, c.list(Query{Project: "other"}).Problems)
-			require.Empty(t, c.list(Query{}).Problems)
+			if kind != notChecked {
+				require.Empty(t, c.list(Query{Project: "other"}).Problems)
+				require.Empty(t, c.list(Query{}).Problems)
+			}
 
 			c.Core, c.answers = newCloud(t).Core, goodAnswers() // as after a restore
 			require.Empty(t, c.all())

@@ -57,6 +57,7 @@ var (
 	storeDown          = newKind("store-down", api.SeverityWarning)
 	storeFull          = newKind("store-full", api.SeverityWarning)
 	volumeDegraded     = newKind("volume-degraded", api.SeverityWarning)
+	volumeError        = newKind("volume-error", api.SeverityWarning)
 	backupOverdue      = newKind("backup-overdue", api.SeverityWarning)
 	jobDegraded        = newKind("job-degraded", api.SeverityWarning)
 	deploymentFailed   = newKind("deployment-failed", api.SeverityWarning)
@@ -89,6 +90,8 @@ type problem struct {
 	since structs.Time
 	// next is the command to run next. nextOutside, if set, is that for an administrator in another project.
 	next, nextOutside string
+	// toProjects, if set, replaces what in the list of each project, although the problem belongs to none.
+	toProjects string
 }
 
 func compare(a, b problem) int {

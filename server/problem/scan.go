@@ -28,13 +28,16 @@ type scanFunc func(ctx context.Context) (found []problem, work time.Duration, er
 type scan struct {
 	name string // of what it looks at
 	find scanFunc
+	// ofProjects says that it finds problems of projects, whose lists are incomplete while it fails.
+	ofProjects bool
 	// found is the result of the last round that has succeeded, so that a failure hides no problem.
 	found []problem
 	err   error // of the last round
 }
 
-func (f *Finder) addScan(name string, find scanFunc) {
-	f.scans = append(f.scans, &scan{name: name, find: find, err: errors.New("this server has just started")})
+func (f *Finder) addScan(s scan) {
+	s.err = errors.New("this server has just started")
+	f.scans = append(f.scans, &s)
 }
 
 // scanOf makes a scan of a check that reads too many records for a request.
@@ -53,8 +56,12 @@ func (s *scan) problems() []problem {
 	if s.err == nil {
 		return s.found
 	}
-	return append(slices.Clone(s.found), problem{key: key{notChecked, "", s.name}, next: listPeers,
-		what: because("The "+s.name+" were not checked", s.err.Error())})
+	what := "The " + s.name + " were not checked"
+	p := problem{key: key{notChecked, "", s.name}, what: because(what, s.err.Error()), next: listPeers}
+	if s.ofProjects {
+		p.toProjects = what + "; an administrator sees why" // the error may name servers
+	}
+	return append(slices.Clone(s.found), p)
 }
 
 // Run repeats the scans and logs the changes of the list, until ctx ends.

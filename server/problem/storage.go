@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
@@ -15,25 +16,23 @@ import (
 // minFreePercent is the least part of a store with volumes that must be free.
 const minFreePercent = 5
 
+func ofVolume(kind *Kind, v *volumes.Volume, what string) problem {
+	id := string(v.ID)
+	name := cmp.Or(*cmp.Or(v.Name, &id), id)
+	return problem{key: key{kind, v.ProjectID, id}, what: "Volume " + name + " " + what,
+		next: command("volume status", id)}
+}
+
 func ofVolumes(rd state.Reader, _ structs.Time) (all []problem) {
 	for _, v := range volumes.Unhealthy(rd) {
-		id := string(v.ID)
-		name := "Volume " + cmp.Or(*cmp.Or(v.Name, &id), id)
-		p := problem{key: key{project: v.ProjectID, subject: id}, next: command("volume status", id)}
-		switch v.Health(rd) {
-		case volumes.Lost:
-			p.kind, p.what = volumeLost, name+" is lost: no host that is up has its data"
-		case volumes.InDoubt:
-			p.kind, p.what = volumeLost, name+" is in doubt: its copies are not verified since a restore"
-		case volumes.Degraded:
-			if onlyMoves(rd, v) {
-				continue
-			}
-			p.kind, p.what = volumeDegraded, name+" is degraded: a copy is stale, or on a host that is down"
-		default:
-			continue
+		switch health := v.Health(rd); {
+		case health == volumes.Lost:
+			all = append(all, ofVolume(volumeLost, v, "is lost: no host that is up has its data"))
+		case health == volumes.InDoubt:
+			all = append(all, ofVolume(volumeLost, v, "is in doubt: its copies are not verified since a restore"))
+		case health == volumes.Degraded && !onlyMoves(rd, v):
+			all = append(all, ofVolume(volumeDegraded, v, "is degraded: a copy is stale, or on a host that is down"))
 		}
-		all = append(all, p)
 	}
 	return all
 }
@@ -51,6 +50,16 @@ func onlyMoves(rd state.Reader, v *volumes.Volume) bool {
 		}
 	}
 	return good >= kept
+}
+
+func ofVolumeErrors(rd state.Reader, _ structs.Time) (all []problem) {
+	for v := range volumes.Volumes(rd) {
+		failed := strings.HasPrefix(string(v.Status), string(volumes.Error)) // also error_deleting and the like
+		if failed && !v.Retired && !v.Health(rd).AtRisk() {
+			all = append(all, ofVolume(volumeError, v, "has the status "+string(v.Status)))
+		}
+	}
+	return all
 }
 
 func ofStores(rd state.Reader, _ structs.Time) (all []problem) {

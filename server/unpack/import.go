@@ -7,17 +7,22 @@ import (
 	"io"
 	"net/url"
 	"path"
+	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
 
 // WithImports returns options with a new engine, whose web-download unpacks a URL that ends in #unpack or
 // #unpack&checksum=SUM. A task stores the URL, so the server that continues an import does the same.
-func WithImports(o image.Options) image.Options {
+func WithImports(o image.Options, current func() state.Reader) image.Options {
 	o = image.New(nil, o).Options() // with the defaults
-	o.Fetch = fetcher{Fetcher: o.Fetch, maxBytes: o.MaxSize}
+	upgraded := func() bool { return settings.Reached(current(), fsm.FormatLocality) }
+	o.Fetch = fetcher{Fetcher: o.Fetch, maxBytes: o.MaxSize, upgraded: upgraded}
 	o.Imports = image.NewImports(o)
 	return o
 }
@@ -25,6 +30,17 @@ func WithImports(o image.Options) image.Options {
 type fetcher struct {
 	image.Fetcher
 	maxBytes int64
+	upgraded func() bool
+}
+
+// Check implements image.Fetcher. An older server would take the task, and ignore its checksum.
+func (f fetcher) Check(address string) error {
+	_, fragment, _ := strings.Cut(address, "#")
+	options, _ := url.ParseQuery(fragment) // Open refuses an invalid one
+	if options.Has("unpack") && !f.upgraded() {
+		return structs.Errorf(structs.KindConflict, "#unpack needs an upgrade of all servers")
+	}
+	return f.Fetcher.Check(address)
 }
 
 // Open implements image.Fetcher.

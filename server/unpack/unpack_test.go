@@ -1,6 +1,7 @@
 package unpack
 
 import (
+	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -59,6 +60,31 @@ func xzHeaders(dictionary byte) []byte {
 		data = binary.LittleEndian.AppendUint32(append(data, header...), crc32.ChecksumIEEE(header))
 	}
 	return data
+}
+
+// tarOf returns an archive with one member.
+func tarOf(name string, data []byte) []byte {
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	_ = w.WriteHeader(&tar.Header{Name: name, Size: int64(len(data))})
+	_, _ = w.Write(data)
+	_ = w.Close()
+	return b.Bytes()
+}
+
+// The zeros that follow the gzip stream could be a hole of any size in a sparse member.
+func TestMemberOfAnArchiveIsLimited(t *testing.T) {
+	t.Parallel()
+	member := append(gzipped(make([]byte, 4096)), make([]byte, 2*maxBytes)...)
+	_, err := files{"d.tar": tarOf("d.raw.gz", member)}.read(t.Context(), "d.tar#unpack")
+	require.ErrorContains(t, err, "is too large")
+}
+
+func TestUnpackingWaitsForAllServers(t *testing.T) {
+	t.Parallel()
+	f := fetcher{Fetcher: files{"d#top": {}, "d#unpack": {}}, upgraded: func() bool { return false }}
+	require.NoError(t, f.Check("d#top"))
+	require.ErrorContains(t, f.Check("d#unpack"), "upgrade")
 }
 
 func TestImport(t *testing.T) {

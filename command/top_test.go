@@ -15,8 +15,8 @@ func TestTop(t *testing.T) {
 	do(t, "network create -cidr 10.1.0.0/24 web")
 	do(t, "instance run -flavor 1 -image disk one")
 	older := run(t, "instance", "top")
-	require.Regexp(t, `one +- of 1 +- of `, older.stdout)
-	require.Contains(t, older.stderr, "Warning: host h1 needs an upgrade")
+	require.Regexp(t, `one +- of 1 +- of `, older.out)
+	require.Contains(t, older.err, "Warning: host h1 needs an upgrade")
 
 	c.core.HostCalls.Usage = func(_ context.Context, q *usage.Query) (*usage.Report, error) {
 		sample := &usage.Sample{Use: usage.Point{0.5, 1 << 20, 1, 2, 3, 4, 5, 6}, CPUs: 8}

@@ -122,7 +122,10 @@ test("jobs, runs and instances fail", async ({ cloud, page, sees }) => {
   await endRun(1, "guest_crash");
   await cloud.sh("admin", "kilonova flavor create -memory 40000 -disk 1 huge");
   await cloud.sh("admin", "kilonova instance run -image kilonova-guest -flavor huge -count 4 -detach big");
+  await cloud.sh("admin", "kilonova quota set demo gigabytes=-1");
+  await cloud.sh("demo", "kilonova volume create -detach -size 60000000 vast || true");
   const ofDemo = {
+    "volume-error": /error/,
     "job-down": /shop-web-0 .* held/,
     "job-degraded": /blog-web-1 .* held/,
     "deployment-failed": /wiki-web-0/,
@@ -140,7 +143,7 @@ test("jobs, runs and instances fail", async ({ cloud, page, sees }) => {
   );
 
   await cloud.sh("demo", "kilonova instance start shop-web-0; kilonova instance start blog-web-1");
-  await cloud.sh("demo", "kilonova job promote mail");
+  await cloud.sh("demo", "kilonova job promote mail; kilonova volume delete vast");
   await cloud.sh("demo", "kilonova job run -detach -var check=mended wiki.hcl");
   await endRun(2, "guest_power_off");
   await sees("demo", allWell);
@@ -159,7 +162,7 @@ test.describe(() => {
     await cloud.sh("demo", "kilonova volume create -size 1 -type double mirrored");
 
     cloud.simulator?.kill("SIGSTOP");
-    const ofDemo = { "instances-unknown": /db/, "volume-lost": /lost/, "volume-degraded": /degraded/ };
+    const ofDemo = { "instances-unknown": /db +UNKNOWN/, "volume-lost": /lost/, "volume-degraded": /degraded/ };
     await sees("admin", { ...ofDemo, "host-down": /down/ });
     await sees("demo", ofDemo);
 

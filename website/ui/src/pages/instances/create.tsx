@@ -68,11 +68,7 @@ function Sizes({ sizes, image, wish }: { sizes: Choices["sizes"]; image?: Image;
           <input type="radio" name="flavor" value={size.id} defaultChecked={size === (enough ?? sizes[0])} required />
           <strong>{size.name}</strong>
           <small>{sizeOf(size)}</small>
-          {obstacles?.[size.id] && (
-            <small class="state warn">
-              <span class="wraps">{obstacles[size.id]}</span>
-            </small>
-          )}
+          {obstacles?.[size.id] && <small class="state warn">{obstacles[size.id]}</small>}
         </label>
       ))}
     </fieldset>

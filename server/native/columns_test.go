@@ -74,7 +74,7 @@ func TestInstanceColumns(t *testing.T) {
 	require.JSONEq(t, `{"total": 1, "columns": {"id": ["abc123"], "name": ["Web-1"], "project_id": ["p1"],
 		"state": ["error"], "task": [""], "progress": [0], "addresses": [["10.0.0.5", "192.0.2.9"]],
 		"floating": [["192.0.2.9"]], "flavor": ["tiny"], "host": [""], "zone": ["az"], "locked": [false],
-		"tags": [[]], "created": [2], "fault": ["failed"]}}`, body)
+		"tags": [[]], "created": [2], "fault": ["failed"], "host_down": [false], "launched": [false]}}`, body)
 	require.LessOrEqual(t, len(w.columns("/instances?view=columns", "p1").Columns["fault"][0].(string)), 200)
 	for _, c := range []struct {
 		token, query, want string

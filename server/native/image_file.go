@@ -35,6 +35,9 @@ func listDistributions(*httpapi.Request) (any, error) {
 }
 
 func (s *service) unpackImage(r *httpapi.Request) (any, error) {
+	if r.Caller.ProjectID == "" { // as in the Image API
+		return nil, httpapi.Forbidden("images belong to projects (want a token for a project)")
+	}
 	if s.opts.Images == nil {
 		return nil, httpapi.Conflict("this region has an external Glance (want `kilonova image create`)")
 	}

@@ -56,7 +56,8 @@ func (f fetcher) Open(ctx context.Context, address string) (io.ReadCloser, int64
 	sums := options["checksum"]
 	options.Del("checksum")
 	if err != nil || len(options) > 1 || len(sums) > 1 { // a misspelt option must not skip the verification
-		return nil, 0, structs.Errorf(structs.KindInvalid, "invalid end of the URL (want #unpack or #unpack&checksum=SUM)")
+		return nil, 0, structs.Errorf(structs.KindInvalid,
+			"invalid end of the URL (want #unpack or #unpack&checksum=SUM)")
 	}
 	name := path.Base(u.Path)
 	o := imagefile.Options{MaxBytes: f.maxBytes}

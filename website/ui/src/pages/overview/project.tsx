@@ -11,6 +11,7 @@ import { Button } from "../../widgets/button";
 import { Await, Card, Empty } from "../../widgets/page";
 import { Meter, State } from "../../widgets/state";
 import { ruleOf } from "../instances/actions";
+import { stateOf } from "../instances/status";
 import { Activity, useRunning } from "./activity";
 import { Health } from "./health";
 
@@ -30,7 +31,7 @@ function States({ rows }: { rows: InstanceRow[] }) {
     );
   }
   const counts = new Map(["active", "stopped", "error"].map((state) => [state, 0]));
-  for (const { state } of rows) counts.set(state, (counts.get(state) ?? 0) + 1);
+  for (const state of rows.map(stateOf)) counts.set(state, (counts.get(state) ?? 0) + 1);
   return (
     <section class="tiles" aria-label="Instances by state">
       <a class="card tile" href={href("instances")}>

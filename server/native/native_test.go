@@ -27,6 +27,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/policy"
+	"github.com/kilonova-cloud/kilonova/server/problem"
 )
 
 // fakeAuth accepts the token "admin", an administrator in project p1. Any other token is a user of
@@ -66,7 +67,8 @@ func newWorld(t *testing.T) *world {
 		_, _ = rw.Write([]byte("kilonova_up 1\n"))
 	})
 	services := Services(Options{Auth: w.auth, Version: "1.2.3", Metrics: metrics, Heartbeat: 20 * time.Millisecond,
-		Compute: compute.New(w.core, compute.Options{}, compute.Services{})})
+		Compute:  compute.New(w.core, compute.Options{}, compute.Services{}),
+		Problems: problem.New(w.core, problem.Options{})})
 	rules, err := policy.New(httpapi.PolicyRules(services))
 	require.NoError(t, err)
 	h, err := httpapi.NewHandler(w.core, services, httpapi.Options{Auth: w.auth, Policy: policy.NewLive(rules)})
@@ -183,6 +185,7 @@ func TestAccess(t *testing.T) {
 		{"/hosts/missing/pprof/heap", 401, 403, 404},
 		{"/agent/pprof/cpu?seconds=0", 401, 400, 400}, {"/agent/pprof/cmdline", 401, 403, 404},
 		{"/history", 401, 403, 200}, {"/policy/allowed", 401, 200, 200}, {"/hosts?view=columns", 401, 403, 200},
+		{"/problems", 401, 200, 200}, {"/problems?project=p2", 401, 403, 200}, {"/problems?project=", 401, 400, 400},
 		{"/orphans", 401, 403, 200}, {"/volume-stores", 401, 403, 200},
 		{"/capacity", 401, 403, 200}, {"/capacity/failover", 401, 403, 200}, {"/capacity/failover?by=x", 401, 400, 400},
 		{"/volumes", 401, 200, 200}, {"/volumes?all_projects", 401, 403, 200},

@@ -59,12 +59,16 @@ type UsageOrder struct {
 type UsageFilter struct {
 	Job         string
 	Host        string // name or id; for administrators
+	ProjectID   string // for administrators
 	AllProjects bool   // for administrators
 }
 
 // TopInstances returns the present usage of instances.
 func (c *Client) TopInstances(ctx context.Context, f UsageFilter, o UsageOrder) (UsageList, error) {
 	query := url.Values{"job": {f.Job}, "host": {f.Host}, "all_projects": {strconv.FormatBool(f.AllProjects)}}
+	if f.ProjectID != "" {
+		query.Set("project", f.ProjectID)
+	}
 	return c.top(ctx, "/v1/usage/instances", query, o)
 }
 

@@ -85,6 +85,9 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return usagef("%v", err)
 	}
+	if info, err := os.Stat(c.body); err == nil && c.body != "-" && info.Mode().IsRegular() {
+		r.ContentLength = info.Size() // some routes refuse a body of unknown length
+	}
 	if region := connection.native.Region(); region != "" && isNative(path) && !r.URL.Query().Has("region") {
 		r.URL.RawQuery = strings.TrimPrefix(r.URL.RawQuery+"&region="+url.QueryEscape(region), "&")
 	}

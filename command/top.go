@@ -34,8 +34,9 @@ func init() {
 }
 
 type topCommand struct {
-	filter api.UsageFilter
-	order  api.UsageOrder
+	project string
+	filter  api.UsageFilter
+	order   api.UsageOrder
 }
 
 var topOrders = []string{"cpu", "memory", "disk", "iops", "network"}
@@ -49,14 +50,15 @@ func (c *topCommand) instanceFlags(set *flag.FlagSet) {
 	c.flags(set)
 	set.StringVar(&c.filter.Host, "host", "", "Only instances on `HOST`, of all projects; for administrators")
 	set.StringVar(&c.filter.Job, "job", "", "Only instances of `JOB`")
+	set.StringVar(&c.project, "project", "", "Instances of `PROJECT`; for administrators")
 	set.BoolVar(&c.filter.AllProjects, "all-projects", false, "Instances of all projects; for administrators")
 }
 
 func (c *topCommand) instances(ctx context.Context, s *session, _ []string) error {
-	if c.filter.AllProjects && c.filter.Job != "" {
-		return usagef("-job conflicts with -all-projects")
+	if c.filter.AllProjects && (c.filter.Job != "" || c.project != "") {
+		return usagef("-job and -project conflict with -all-projects")
 	}
-	if c.filter.Host != "" && c.filter.Job == "" {
+	if c.filter.Host != "" && c.filter.Job == "" && c.project == "" {
 		c.filter.AllProjects = true
 	}
 	return c.show(ctx, s, func(client *api.Client) (api.UsageList, error) {
@@ -76,6 +78,10 @@ func (c *topCommand) show(ctx context.Context, s *session, read func(*api.Client
 		return usagef("invalid -limit %d (want 0 or more)", c.order.Limit)
 	}
 	connection, err := s.connect(ctx)
+	if err != nil {
+		return err
+	}
+	c.filter.ProjectID, err = connection.idOf(ctx, projectResource, c.project)
 	if err != nil {
 		return err
 	}
@@ -119,7 +125,7 @@ func (c *topCommand) table(all []api.UsageRow) [][]string {
 	addIfAny("Job", func(r api.UsageRow) string { return r.Job })
 	addIfAny("Host", func(r api.UsageRow) string { return pick(c.filter.Host == "", r.Host, "") })
 	// Other commands find the instance of another project only by its id.
-	addIfAny("ID", func(r api.UsageRow) string { return pick(c.filter.AllProjects, r.ID, "") })
+	addIfAny("ID", func(r api.UsageRow) string { return pick(c.filter.AllProjects || c.project != "", r.ID, "") })
 	addIfAny("Counts", func(r api.UsageRow) string { return pick(r.GuestsOnly, "guests only", "") })
 	return rows
 }

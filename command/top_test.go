@@ -27,6 +27,8 @@ func TestTop(t *testing.T) {
 		return report, nil
 	}
 	require.Regexp(t, `one +0.50 of 1 +1.0 MiB of .* 1 B +2 B +7 +5 B +6 B`, do(t, "instance top -host h1 -sort iops"))
+	require.Contains(t, do(t, "instance top -project admin"), "one")
+	require.Contains(t, refused(t, "instance top -project nope"), "no project")
 	require.Regexp(t, `h1 +0.50 of 8`, do(t, "host top"))
 	require.Contains(t, do(t, "instance top -json"), `"cpus_used": 0.5`)
 	require.Contains(t, refused(t, "instance top -host h9"), "could not be found")

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"path"
 	"strconv"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
@@ -48,11 +49,25 @@ func (s *service) bucketRoutes() []httpapi.Route {
 				return nil, httpapi.Forbidden("buckets belong to projects (want a token for a project)")
 			case s.opts.Objects == nil:
 				return nil, httpapi.Conflict("this server has no object storage (want the setting server.s3.enabled)")
+			case r.Method != http.MethodGet && hasUncheckedCondition(r):
+				return nil, httpapi.BadRequest("this route checks no sum, and no condition but If-None-Match: * " +
+					"(want the API of S3)")
 			}
 			return route.Handler(r)
 		}
 	}
 	return routes
+}
+
+// hasUncheckedCondition reports whether a write relies on a header that these routes would ignore.
+func hasUncheckedCondition(r *httpapi.Request) bool {
+	for name, values := range r.Header {
+		onlyNew := r.Method == http.MethodPut && name == "If-None-Match" && values[0] == "*"
+		if (strings.HasPrefix(name, "If-") && !onlyNew) || strings.HasPrefix(name, "X-Amz-") || name == "Content-Md5" {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *service) listBuckets(r *httpapi.Request) (any, error) {

@@ -1,9 +1,7 @@
 package problem
 
 import (
-	"cmp"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -34,6 +32,10 @@ func ofHosts(rd state.Reader, _ structs.Time) (all []problem) {
 		case h.Status == instances.HostDown:
 			p.kind, p.since = hostDown, h.StatusAt
 			p.what = fmt.Sprintf("Host %s is down, with %s on it", h.Name, counted(guests, "instance"))
+			if h.Fence != nil && guests > 0 {
+				p.what += "; it is fenced, so they can be evacuated"
+				p.next = command("instance list -all-projects -host", h.Name)
+			}
 		case h.Defect() != "":
 			p.kind, p.what = hostUnhealthy, because("Host "+h.Name+" is unhealthy", h.Defect())
 		default:
@@ -62,16 +64,6 @@ func ofDownHosts(rd state.Reader, down []*instances.Host) (all []problem) {
 		all = append(all, problem{key: key{instancesUnknown, project, "instances"}, since: t.since,
 			what: fmt.Sprintf("The state of %s is unknown, because a host is down: %s", counted(t.n, "instance"), t),
 			next: command("instance list"), nextOutside: command("instance list -all-projects")})
-	}
-	return all
-}
-
-func ofInstances(rd state.Reader, _ structs.Time) (all []problem) {
-	for ins := range instances.InstancesInState(rd, instances.VMError, "", math.MaxInt64) {
-		fault := cmp.Or(ins.Fault, &instances.Fault{})
-		all = append(all, problem{key: key{instanceError, ins.ProjectID, string(ins.ID)}, since: fault.At,
-			what: because("Instance "+ins.Name+" is in error", fault.For(false)),
-			next: command("instance status", string(ins.ID))})
 	}
 	return all
 }

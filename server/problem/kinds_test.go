@@ -125,6 +125,11 @@ var causes = map[*Kind]func(*cloud){
 		c.put("rebalance", &moves.Rebalance{Zones: []moves.Zone{{Name: "nova", Failures: 9}}})
 	},
 	instanceError: func(c *cloud) { c.put("instances", instance("1", instances.VMError)) },
+	instanceCrashed: func(c *cloud) {
+		ins := instance("1", instances.VMStopped)
+		ins.PowerReason = "the hypervisor has neither the guest nor its disks"
+		c.put("instances", ins)
+	},
 	jobDown: func(c *cloud) { // a repair does not end the problem
 		c.addService(shop, jobs.DeploymentSuccessful, jobs.Status{State: jobs.SlotStarting, Repairs: 1})
 	},
@@ -213,6 +218,7 @@ func TestTheseAreNoProblems(t *testing.T) {
 			c.addService(shop, jobs.DeploymentRunning, jobs.Status{State: jobs.SlotStarting, Reason: "refused"},
 				jobs.Status{State: jobs.SlotPending, Reason: "it waits for db"})
 		},
+		"a stopped instance": func(c *cloud) { c.put("instances", instance("1", instances.VMStopped)) },
 		"an old revert": func(c *cloud) {
 			c.addService(shop, jobs.DeploymentSuccessful)
 			c.put("job_deployments", &jobs.Deployment{Key: shop, Version: 1, Status: jobs.DeploymentFailed,

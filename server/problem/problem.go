@@ -66,6 +66,7 @@ var (
 	runFailed          = newKind("run-failed", api.SeverityWarning)
 	balancerDegraded   = newKind("balancer-degraded", api.SeverityWarning)
 	instanceError      = newKind("instance-error", api.SeverityWarning)
+	instanceCrashed    = newKind("instance-crashed", api.SeverityWarning)
 	notChecked         = newKind("not-checked", api.SeverityWarning)
 )
 

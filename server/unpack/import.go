@@ -33,11 +33,28 @@ type fetcher struct {
 	upgraded func() bool
 }
 
-// Check implements image.Fetcher. An older server would take the task, and ignore its checksum.
-func (f fetcher) Check(address string) error {
+// parseOptions reads the end of a URL. It returns nil if that is not meant for this package.
+func parseOptions(address string) (url.Values, error) {
 	_, fragment, _ := strings.Cut(address, "#")
-	options, _ := url.ParseQuery(fragment) // Open refuses an invalid one
-	if options.Has("unpack") && !f.upgraded() {
+	options, err := url.ParseQuery(fragment)
+	if !options.Has("unpack") && !options.Has("checksum") {
+		return nil, nil
+	}
+	sums := len(options["checksum"])
+	// A misspelt or missing option must not skip the verification.
+	if err != nil || !options.Has("unpack") || sums > 1 || len(options) > 1+sums {
+		return nil, structs.Errorf(structs.KindInvalid, "invalid end of the URL (want #unpack or #unpack&checksum=SUM)")
+	}
+	return options, nil
+}
+
+// Check implements image.Fetcher.
+func (f fetcher) Check(address string) error {
+	options, err := parseOptions(address)
+	if err != nil {
+		return err
+	}
+	if options != nil && !f.upgraded() { // an older server would take the task, and ignore its checksum
 		return structs.Errorf(structs.KindConflict, "#unpack needs an upgrade of all servers")
 	}
 	return f.Fetcher.Check(address)
@@ -45,20 +62,15 @@ func (f fetcher) Check(address string) error {
 
 // Open implements image.Fetcher.
 func (f fetcher) Open(ctx context.Context, address string) (io.ReadCloser, int64, error) {
-	u, err := url.Parse(address)
+	options, err := parseOptions(address)
 	if err != nil {
-		return f.Fetcher.Open(ctx, address) // which words the refusal
+		return nil, 0, err
 	}
-	options, err := url.ParseQuery(u.EscapedFragment())
-	if !options.Has("unpack") {
-		return f.Fetcher.Open(ctx, address)
+	u, err := url.Parse(address)
+	if err != nil || options == nil {
+		return f.Fetcher.Open(ctx, address) // which also words the refusal of an invalid URL
 	}
 	sums := options["checksum"]
-	options.Del("checksum")
-	if err != nil || len(options) > 1 || len(sums) > 1 { // a misspelt option must not skip the verification
-		return nil, 0, structs.Errorf(structs.KindInvalid,
-			"invalid end of the URL (want #unpack or #unpack&checksum=SUM)")
-	}
 	name := path.Base(u.Path)
 	o := imagefile.Options{MaxBytes: f.maxBytes}
 	if len(sums) == 1 {

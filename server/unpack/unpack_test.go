@@ -107,6 +107,7 @@ func TestImport(t *testing.T) {
 		"d.gz#unpack&checksum=elsewhere":   "invalid checksum",
 		"d.gz#unpack&checksum=page":        "has no checksums",
 		"d.gz#unpack&sum=" + sum:           "invalid end of the URL",
+		"d.gz#checksum=" + sum:             "invalid end of the URL",
 		"cut.gz#unpack":                    "is truncated",
 		"large.gz#unpack":                  "is too large",
 		"d.zip#unpack":                     "is a zip archive",

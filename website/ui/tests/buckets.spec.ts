@@ -9,6 +9,9 @@ test("files go into a bucket and come back, and a reader only reads", async ({ p
   };
   const link = (name: string) => page.getByRole("link", { name, exact: true });
   await cloud.api("admin", "PUT", "/v1/buckets/taken");
+  const put = "echo hi >note; kilonova api PUT '/v1/buckets/taken/object?key=note' -body note";
+  await cloud.sh("admin", put);
+  await expect(cloud.sh("admin", `${put} -header If-Match:other`)).rejects.toThrow("400");
   await open("demo", "buckets/taken");
   await expect(page.getByRole("alert")).toContainText("s3:read");
   await visit(page, "Buckets");

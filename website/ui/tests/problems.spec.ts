@@ -124,7 +124,9 @@ test("jobs, runs and instances fail", async ({ cloud, page, sees }) => {
   await cloud.sh("admin", "kilonova instance run -image kilonova-guest -flavor huge -count 4 -detach big");
   await cloud.sh("admin", "kilonova quota set demo gigabytes=-1");
   await cloud.sh("demo", "kilonova volume create -detach -size 60000000 vast || true");
+  control({ action: "guest_crash", instance: await cloud.run("demo", "pet") });
   const ofDemo = {
+    "instance-crashed": /CRASHED/,
     "volume-error": /error/,
     "job-down": /shop-web-0 .* held/,
     "job-degraded": /blog-web-1 .* held/,
@@ -138,12 +140,13 @@ test("jobs, runs and instances fail", async ({ cloud, page, sees }) => {
   await audit(page, "problems");
   await press(page, "Show more");
   await expect(region(page, "Health").getByText("is in error")).toHaveCount(4);
+  await expect(cloud.api("admin", "GET", "/v1/problems?project=demo")).rejects.toThrow("404"); // it is no id
   expect(await cloud.sh("admin", "kilonova status -project admin -t '{{.counts}}' || true")).toBe(
     "map[instance-error:4]",
   );
 
   await cloud.sh("demo", "kilonova instance start shop-web-0; kilonova instance start blog-web-1");
-  await cloud.sh("demo", "kilonova job promote mail; kilonova volume delete vast");
+  await cloud.sh("demo", "kilonova job promote mail; kilonova volume delete vast; kilonova instance start pet");
   await cloud.sh("demo", "kilonova job run -detach -var check=mended wiki.hcl");
   await endRun(2, "guest_power_off");
   await sees("demo", allWell);

@@ -93,7 +93,7 @@ func newSite(t *testing.T, servers, hosts int, configure ...func(*site)) *site {
 	t.Helper()
 	w := newWire(t)
 	f := &fleet{t: t, net: w.net}
-	join := w.join()
+	join := w.join() + "token_ttl = \"12h\"\n" // a test logs in once, and with -long can take hours
 	for i := 1; i <= servers; i++ {
 		address := w.outside()
 		if i > 1 {

@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("no handshake, this")
 		os.Exit(3)
 	case roleHang:
-		select {}
+		time.Sleep(time.Hour) // without cgo, an empty select ends the process as a deadlock
 	case roleOdd:
 		serveOdd(os.Args[2])
 	default:

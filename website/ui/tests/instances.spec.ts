@@ -19,8 +19,8 @@ test("the placement is shown before Create", async ({ page, open, cloud }) => {
   const preview = page.getByRole("region", { name: "Where it would go" });
   await expect(preview).toContainText(/20 of 20 fit: host-[12] ×\d+/);
   await expect(preview).toContainText("ComputeFilter 1");
-  await expect(page.locator("label", { hasText: "huge" })).toContainText("0 fit");
-  await expect(page.getByText("0 fit", { exact: true })).toHaveCount(1);
+  await expect(page.locator("label", { hasText: "huge" })).toContainText("no host can take it");
+  await expect(page.getByText("no host can take it", { exact: true })).toHaveCount(1);
   await audit(page, "create");
   expect((await cloud.api("admin", "GET", "/v1/instances")).instances).toEqual([]);
   await page.keyboard.press("Control+Enter");

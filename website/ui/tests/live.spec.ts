@@ -1,6 +1,6 @@
 import { audit, expect, test } from "./fixtures";
 
-test("twenty tabs share one stream, and none polls", async ({ page, context, open, cloud }) => {
+test("twenty tabs share one stream, and poll only for usage", async ({ page, context, open, cloud }) => {
   await page.clock.install();
   await open("demo", "instances");
   // With a stream for each, the seventh tab would get no connection. A tab's own would be seen here.
@@ -14,7 +14,7 @@ test("twenty tabs share one stream, and none polls", async ({ page, context, ope
     tabs.push(tab);
   }
   const requests: string[] = [];
-  page.on("request", (request) => requests.push(request.url()));
+  page.on("request", (request) => request.url().includes("/v1/usage/") || requests.push(request.url()));
   await page.clock.fastForward("10:00");
   await cloud.run("demo", "web");
   for (const tab of tabs) await expect(tab.getByRole("row", { name: /web active/ })).toBeVisible();

@@ -90,6 +90,7 @@ export class Cloud {
   stop = (signal: NodeJS.Signals = "SIGTERM") => end(this.agent, signal);
 
   async remove() {
+    this.simulator?.kill("SIGCONT"); // a test may have frozen it
     await end(this.simulator, "SIGTERM"); // the driver of a killed agent would stay
     await this.stop();
     rmSync(this.dir, { recursive: true });

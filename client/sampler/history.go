@@ -92,7 +92,8 @@ type savedRings struct {
 
 func (h history) encode() ([]byte, error) {
 	var data bytes.Buffer
-	data.Grow(len(h) * 48 << 10)                              // enough for full rings; growing by steps would take thrice the memory
+	// Enough for full rings; growing by steps would take thrice the memory.
+	data.Grow(len(h) * 48 << 10)
 	packed, _ := gzip.NewWriterLevel(&data, gzip.HuffmanOnly) // the level is valid
 	encoder := gob.NewEncoder(packed)
 	for id, rings := range h {

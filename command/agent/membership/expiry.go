@@ -27,7 +27,7 @@ const (
 	// that is renewed automatically, it is at most a third of its lifetime.
 	warnBefore = 30 * 24 * time.Hour
 	// problemBefore is the time before its expiry from which a certificate is a problem, but at most a quarter of its
-	// lifetime. Clients of ACME renew at 30 days or a third, so theirs are none.
+	// lifetime. ACME clients renew earlier, at 30 days or a third, so they raise no alarm.
 	problemBefore = 21 * 24 * time.Hour
 	// maxExpiring limits the result of Expiring, which servers send each other often.
 	maxExpiring = 100

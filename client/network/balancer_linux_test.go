@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -196,8 +197,10 @@ func TestBalancerServesThroughChangesAndRestarts(t *testing.T) {
 	}
 
 	sick.Store(true)
-	eventually(t, func() bool { return len(h.report(lb).Down) == 1 }, "the member is down")
+	// The report alone proves nothing: it may be that of a check from before the member listened.
+	eventually(t, func() bool { return len(w.answers(l, address)) == 1 }, "the member gets no requests")
 	require.Equal(t, map[string]bool{"b" + from: true}, w.answers(l, address))
+	eventually(t, func() bool { return slices.Equal(h.report(lb).Down, []string{string(a.ID)}) }, "the member is down")
 	sick.Store(false)
 
 	ctx, stop := context.WithCancel(t.Context())

@@ -208,6 +208,7 @@ vet:
 .PHONY: lint-ui
 lint-ui:
 	scripts/ui-tools biome ci --error-on-warnings
+	scripts/ui-tools biome ci --error-on-warnings --config-path $(CURDIR)/examples/openapi $(CURDIR)/examples/openapi
 	scripts/ui-tools tsc
 
 .PHONY: lint-rules
@@ -220,7 +221,7 @@ generate: ## Generate code anew (needs protoc; see plugins/driver/generate.go)
 
 .PHONY: docs
 docs: ## Write the generated pages and tables of website/docs again
-	go test -count=1 -run '^Test(CompatibilityPages|FieldPages|ConfigurationPage|DriverMethods)$$' ./internal/docs -rewrite
+	go test -count=1 -run '^Test(CompatibilityPages|FieldPages|OpenAPI|ConfigurationPage|DriverMethods)$$' ./internal/docs -rewrite
 	go test -count=1 -run '^(TestDefaultsAreStated|TestFullFixtureReachesTheConfig)$$' ./command/agent/config -rewrite
 	go test -count=1 -run '^TestReferencePage$$' ./command -rewrite
 	go test -count=1 -run '^TestTypeScript$$' ./api -rewrite

@@ -90,3 +90,8 @@ func (c *Client) Monitor(ctx context.Context, level string) (io.ReadCloser, erro
 	}
 	return response.Body, nil
 }
+
+// OpenAPI returns the description of /v1 in OpenAPI 3.1. It needs no token.
+func (c *Client) OpenAPI(ctx context.Context) ([]byte, error) {
+	return c.getBytes(ctx, "/v1/openapi.json", nil)
+}

@@ -1,6 +1,11 @@
 package api
 
-import "time"
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
 
 // Authority is the CA of a project.
 type Authority struct {
@@ -26,4 +31,37 @@ type IssueRequest struct {
 	Name  string `json:"name,omitempty"`  // "" is the common name in CSR
 	Usage string `json:"usage,omitempty"` // client, server or signing; "" is client
 	Days  int    `json:"days,omitempty"`  // 0 is 365
+}
+
+// Authority returns the CA of the token's project.
+func (c *Client) Authority(ctx context.Context) (a Authority, err error) {
+	err = c.get(ctx, "/v1/ca", nil, &a)
+	return a, err
+}
+
+// DeleteAuthority deletes the CA with its key and its list. The next certificate makes a new one.
+func (c *Client) DeleteAuthority(ctx context.Context) error {
+	return c.Call(ctx, http.MethodDelete, "/v1/ca", nil, nil)
+}
+
+// IssuedCertificates lists the certificates of the CA.
+func (c *Client) IssuedCertificates(ctx context.Context) ([]IssuedCertificate, error) {
+	return list[IssuedCertificate](ctx, c, "/v1/ca/certificates", nil, "certificates")
+}
+
+// IssuedCertificate returns a certificate of the CA.
+func (c *Client) IssuedCertificate(ctx context.Context, id string) (issued IssuedCertificate, err error) {
+	err = c.get(ctx, "/v1/ca/certificates/"+url.PathEscape(id), nil, &issued)
+	return issued, err
+}
+
+// IssueCertificate has the CA sign a request.
+func (c *Client) IssueCertificate(ctx context.Context, req IssueRequest) (issued IssuedCertificate, err error) {
+	err = c.Call(ctx, http.MethodPost, "/v1/ca/certificates", req, &issued)
+	return issued, err
+}
+
+// RevokeCertificate adds a certificate of the CA to its CRL, for good.
+func (c *Client) RevokeCertificate(ctx context.Context, id string) error {
+	return c.Call(ctx, http.MethodPut, "/v1/ca/certificates/"+url.PathEscape(id)+"/revoke", nil, nil)
 }

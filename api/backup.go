@@ -13,7 +13,7 @@ type Backup struct {
 	// SourceID and SourceName are those of the instance or volume, or the cluster's id and region.
 	SourceID   string `json:"source_id"`
 	SourceName string `json:"source_name"`
-	// InstanceID and InstanceName repeat them for an instance.
+	// InstanceID and InstanceName repeat SourceID and SourceName for an instance.
 	InstanceID   string `json:"instance_id"`
 	InstanceName string `json:"instance_name"`
 	ProjectID    string `json:"project_id"`

@@ -2,12 +2,9 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 )
 
 // ChunkSize is the length in bytes of the parts in which imports and exports move disks. Only the last chunk of a
@@ -37,26 +34,9 @@ func chunkPath(base string, disk int, index int64) string {
 	return fmt.Sprintf("%s/disks/%d/%d", base, disk, index)
 }
 
-func isChunkPath(path string) bool {
-	return strings.HasPrefix(path, importsPath+"/") && strings.Contains(path, "/disks/")
-}
-
 func (c *Client) chunks(ctx context.Context, base, session string, disk int, from int64) (p ChunkPage, err error) {
 	query := sessionQuery(session)
 	query.Set("from", strconv.FormatInt(from, 10))
 	err = c.get(ctx, fmt.Sprintf("%s/disks/%d", base, disk), query, &p)
 	return p, err
-}
-
-// post sends in as JSON, and ignores the body of the response.
-func (c *Client) post(ctx context.Context, path string, in any) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	response, err := c.do(ctx, http.MethodPost, path, nil, body)
-	if err != nil {
-		return err
-	}
-	return response.Body.Close()
 }

@@ -1,5 +1,7 @@
-// Package api is a client of the agent's own HTTP API below /v1. For the OpenStack APIs of the same
-// agent, use an OpenStack SDK.
+// Package api is a client of the agent's own HTTP API below /v1. It needs only the standard library.
+//
+// The package [github.com/kilonova-cloud/kilonova/api/cloud] logs in, and returns a Client together with clients of
+// the OpenStack APIs. It has the examples.
 package api
 
 import (
@@ -9,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -41,8 +44,10 @@ type Client struct {
 	region  string
 	// jobsOf is the project that requests about a job name, or "".
 	jobsOf string
-	// passphrase is set in the copy of the client that sends one request about a snapshot.
-	passphrase string
+	// header is set in the copy of the client that sends one request with further headers.
+	header *http.Header // a pointer keeps Client comparable
+	stale  bool
+	watch  *Watch
 }
 
 // New returns a client. It sends no request.
@@ -116,6 +121,29 @@ func IsStatus(err error, statuses ...int) bool {
 	return false
 }
 
+// Call sends a request to a path such as "/v1/hosts?limit=5", for routes that are newer than this package. It
+// sends in as JSON and decodes the answer into out. Both may be nil.
+func (c *Client) Call(ctx context.Context, method, path string, in, out any) error {
+	to, err := url.Parse(path)
+	if err != nil || !strings.HasPrefix(path, "/v1/") {
+		return fmt.Errorf("invalid path %q (want one that begins with /v1/)", path)
+	}
+	var body []byte
+	if in != nil {
+		if body, err = json.Marshal(in); err != nil {
+			return err
+		}
+	}
+	response, err := c.do(ctx, method, to.EscapedPath(), to.Query(), body)
+	if err != nil {
+		return err
+	}
+	if out == nil {
+		return response.Body.Close()
+	}
+	return decode(response, out)
+}
+
 // get decodes the JSON response into out.
 func (c *Client) get(ctx context.Context, path string, query url.Values, out any) error {
 	response, err := c.do(ctx, http.MethodGet, path, query, nil)
@@ -156,6 +184,7 @@ func list[T any](ctx context.Context, c *Client, path string, query url.Values, 
 			return nil, fmt.Errorf("decode the response to %s: %w", path, err)
 		}
 		query = to.Query()
+		c = c.Watching(nil) // the index of the first page counts, so that no change is missed
 	}
 }
 
@@ -198,17 +227,57 @@ func decode(response *http.Response, out any) error {
 	return nil
 }
 
-// do sends a request, and repeats it once with a fresh token if the agent rejected the first one.
-// The caller closes the response body.
-func (c *Client) do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	response, err := c.send(ctx, method, path, query, body, false)
-	if c.token != nil && IsStatus(err, http.StatusUnauthorized) {
-		return c.send(ctx, method, path, query, body, true)
-	}
-	return response, err
+// withHeader returns a client that also sends some headers.
+func (c Client) withHeader(header http.Header) *Client {
+	c.header = &header
+	return &c
 }
 
-func (c *Client) send(ctx context.Context, method, path string, query url.Values, body []byte,
+const binaryType = "application/octet-stream"
+
+// upload sends the first size bytes of data as the body of a PUT whose answer has none.
+func (c *Client) upload(ctx context.Context, path string, query url.Values, data io.ReaderAt, size int64) error {
+	if size < 0 {
+		return fmt.Errorf("invalid size %d (want the length of the data)", size)
+	}
+	if c.header == nil {
+		c = c.withHeader(http.Header{"Content-Type": {binaryType}})
+	}
+	response, err := c.doWith(ctx, http.MethodPut, path, query, io.NewSectionReader(data, 0, size))
+	if err != nil {
+		return err
+	}
+	return response.Body.Close()
+}
+
+// do is doWith for a body in memory, which may be nil.
+func (c *Client) do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+	return c.doWith(ctx, method, path, query, io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body))))
+}
+
+// doWith sends a request, and repeats it once with a fresh token if the agent rejected the first one.
+// The caller closes the response body.
+func (c *Client) doWith(ctx context.Context, method, path string, query url.Values,
+	body *io.SectionReader) (*http.Response, error) {
+	reads := method == http.MethodGet && path != eventsPath
+	if reads {
+		query = c.readQuery(query)
+	}
+	response, err := c.send(ctx, method, path, query, body, false)
+	if c.token != nil && IsStatus(err, http.StatusUnauthorized) {
+		response, err = c.send(ctx, method, path, query, body, true)
+	}
+	if err != nil || !reads || c.watch == nil {
+		return response, err
+	}
+	if err := c.watch.advance(response); err != nil {
+		_ = response.Body.Close()
+		return nil, err
+	}
+	return response, nil
+}
+
+func (c *Client) send(ctx context.Context, method, path string, query url.Values, body *io.SectionReader,
 	fresh bool) (*http.Response, error) {
 	to, err := c.base.Parse(path)
 	if err != nil {
@@ -220,16 +289,19 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	if c.jobsOf != "" && strings.HasPrefix(path, "/v1/jobs") && !query.Has("project") {
 		to.RawQuery = strings.TrimPrefix(to.RawQuery+"&project="+url.QueryEscape(c.jobsOf), "&")
 	}
-	request, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, to.String(), http.NoBody)
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("Accept", "application/json")
-	if body != nil {
-		request.Header.Set("Content-Type", bodyType(path))
+	if body.Size() > 0 {
+		open := func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(body, 0, body.Size())) }
+		request.Body, request.ContentLength = open(), body.Size()
+		request.GetBody = func() (io.ReadCloser, error) { return open(), nil }
+		request.Header.Set("Content-Type", "application/json")
 	}
-	if c.passphrase != "" {
-		request.Header.Set("X-Kilonova-Passphrase", c.passphrase)
+	if c.header != nil {
+		maps.Copy(request.Header, *c.header)
 	}
 	if c.token != nil {
 		token, err := c.token(ctx, fresh)

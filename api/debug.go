@@ -78,3 +78,14 @@ func (c *Client) Profile(ctx context.Context, host, name string, seconds int) ([
 	}
 	return c.getBytes(ctx, path+"/pprof/"+url.PathEscape(name), url.Values{"seconds": {strconv.Itoa(seconds)}})
 }
+
+// TakeCoverage returns a tar archive for go tool covdata, and clears the counters. It fails with 501 unless the
+// agent was built with -cover. For administrators.
+func (c *Client) TakeCoverage(ctx context.Context) ([]byte, error) {
+	response, err := c.do(ctx, http.MethodPost, "/v1/agent/coverage", nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	return io.ReadAll(response.Body)
+}

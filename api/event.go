@@ -11,6 +11,8 @@ import (
 	"strconv"
 )
 
+const eventsPath = "/v1/event/stream"
+
 // Commit holds the changes of one commit that the caller may see.
 type Commit struct {
 	Index  uint64  `json:"index"`
@@ -48,7 +50,7 @@ func (c *Client) Events(ctx context.Context, f EventFilter) (*Events, error) {
 	if f.AllProjects {
 		query.Set("all_projects", "true")
 	}
-	response, err := c.do(ctx, http.MethodGet, "/v1/event/stream", query, nil)
+	response, err := c.do(ctx, http.MethodGet, eventsPath, query, nil)
 	if err != nil {
 		return nil, err
 	}

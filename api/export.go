@@ -64,5 +64,5 @@ func (c *Client) ReadChunk(ctx context.Context, id, session string, disk int, in
 
 // FinishExport closes the disks. Only its success confirms that all chunks were of one moment.
 func (c *Client) FinishExport(ctx context.Context, id, session string) error {
-	return c.post(ctx, exportPath(id)+"/finish", ExportEnd{Session: session})
+	return c.Call(ctx, http.MethodPost, exportPath(id)+"/finish", ExportEnd{Session: session}, nil)
 }

@@ -1,6 +1,9 @@
 package api
 
-import "context"
+import (
+	"context"
+	"net/url"
+)
 
 // BootstrapRequest describes the first administrator of a cluster. The agent chooses defaults for
 // empty fields.
@@ -41,4 +44,12 @@ type PasswordReset struct {
 // ResetPassword sets a user's password, enables the user and ends the user's tokens. It needs no token.
 func (c *Client) ResetPassword(ctx context.Context, request PasswordReset) (done PasswordReset, err error) {
 	return done, c.put(ctx, "/v1/identity/reset-password", request, &done)
+}
+
+// AllowedRules tells which rules of the policy let the caller act in its own project. Without names it answers for
+// all.
+func (c *Client) AllowedRules(ctx context.Context, names ...string) (map[string]bool, error) {
+	var answer struct{ Rules map[string]bool }
+	err := c.get(ctx, "/v1/policy/allowed", url.Values{"rule": names}, &answer)
+	return answer.Rules, err
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -99,19 +100,16 @@ func (c *Client) ImportChunks(ctx context.Context, id, session string, disk int,
 
 // WriteChunk replaces a chunk of an import. If data is shorter than the chunk, the rest becomes zero.
 func (c *Client) WriteChunk(ctx context.Context, id, session string, disk int, index int64, data []byte) error {
-	response, err := c.do(ctx, http.MethodPut, chunkPath(importPath(id), disk, index), sessionQuery(session), data)
-	if err != nil {
-		return err
-	}
-	return response.Body.Close()
+	path := chunkPath(importPath(id), disk, index)
+	return c.upload(ctx, path, sessionQuery(session), bytes.NewReader(data), int64(len(data)))
 }
 
 // PauseImport flushes and closes the disks of an import. Its status soon becomes paused.
 func (c *Client) PauseImport(ctx context.Context, id, session string) error {
-	return c.post(ctx, importPath(id)+"/pause", ImportEnd{Session: session})
+	return c.Call(ctx, http.MethodPost, importPath(id)+"/pause", ImportEnd{Session: session}, nil)
 }
 
 // FinishImport declares the disks complete. The instance can start once the import's status is finished.
 func (c *Client) FinishImport(ctx context.Context, id string, end ImportEnd) error {
-	return c.post(ctx, importPath(id)+"/finish", end)
+	return c.Call(ctx, http.MethodPost, importPath(id)+"/finish", end, nil)
 }

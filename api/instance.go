@@ -1,8 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 )
@@ -28,7 +30,7 @@ type Instance struct {
 	Zone        string            `json:"zone"`
 	Locked      bool              `json:"locked"`
 	OnPartition string            `json:"on_partition"`      // keep or stop
-	HostID      string            `json:"host_id,omitempty"` // this one and the next two only for administrators
+	HostID      string            `json:"host_id,omitempty"` // like Host and HostStatus only for administrators
 	Host        string            `json:"host,omitempty"`
 	HostStatus  string            `json:"host_status,omitempty"`
 	Generation  uint64            `json:"generation"`
@@ -42,6 +44,9 @@ type Instance struct {
 	DeletedAt   Time              `json:"deleted_at"`
 	CreateIndex uint64            `json:"create_index"`
 	ModifyIndex uint64            `json:"modify_index"`
+	// Addresses has the fixed addresses, then the floating ones. Events leave it out, and FloatingIPs too.
+	Addresses   []string `json:"addresses,omitzero"`
+	FloatingIPs []string `json:"floating_ips,omitzero"`
 	// DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out.
 	DeviceProperties map[string]string `json:"device_properties,omitempty"`
 	// HostDown says that its host is down or forced down, so that its states are only the last known ones.
@@ -115,6 +120,25 @@ func (c *Client) Instances(ctx context.Context, f InstanceFilter) ([]Instance, e
 // Instance returns an instance by its id.
 func (c *Client) Instance(ctx context.Context, id string) (instance Instance, err error) {
 	return instance, c.get(ctx, "/v1/instances/"+url.PathEscape(id), nil, &instance)
+}
+
+// WaitInstance waits until an instance has no work in progress, such as its build, a stop or its deletion, and
+// returns it. It is an error if the instance is then in the state error. Other work that fails is undone, so check
+// VMState.
+func (c *Client) WaitInstance(ctx context.Context, id string) (Instance, error) {
+	read := func(c *Client) (Instance, error) { return c.Instance(ctx, id) }
+	i, err := await(ctx, c, read, func(i Instance) bool { return i.OperationID == "" && i.TaskState == "" })
+	i.ID = id
+	if err == nil && i.VMState == "error" {
+		err = fmt.Errorf("instance %s has failed: %s", id, cmp.Or(i.Fault, &Fault{Message: "it has no fault"}).Message)
+	}
+	return i, err
+}
+
+// SSHURL returns the URL of a WebSocket to port 22 of a guest in the agent's own region. Open it with the header
+// X-Auth-Token.
+func (c *Client) SSHURL(id string) string {
+	return c.Address() + "/v1/instances/" + url.PathEscape(id) + "/ssh"
 }
 
 // ChangeImageProperties sets image properties, such as hw_machine_type, for the next start of a stopped

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -19,8 +20,8 @@ const (
 	JobIdle      = "idle"      // a batch job has none
 )
 
-// Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events have
-// only the fields up to UpdatedAt.
+// Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events lack
+// the fields that may be absent.
 type Job struct {
 	Name      string `json:"name"`
 	ProjectID string `json:"project_id"`
@@ -32,8 +33,8 @@ type Job struct {
 
 	UserName   string         `json:"user_name,omitempty"` // with the built-in Identity service
 	Type       string         `json:"type,omitempty"`      // service or batch
-	Status     string         `json:"status,omitempty"`
-	Slots      map[string]int `json:"slots,omitzero"` // how many are in each state, without those of finished runs
+	Status     string         `json:"status,omitempty"`    // changing, available, degraded, stopped, running or idle
+	Slots      map[string]int `json:"slots,omitzero"`      // how many are in each state, without those of finished runs
 	Groups     []JobGroup     `json:"groups,omitzero"`
 	Balancers  []JobBalancer  `json:"balancers,omitempty"`
 	Deployment *Deployment    `json:"deployment,omitempty"` // of its version
@@ -44,7 +45,7 @@ type Job struct {
 	Rollout *RolloutMark `json:"rollout,omitempty"`
 	// Warnings says which of its versions cannot be built, and why. Lists and stale reads have none.
 	Warnings []string `json:"warnings,omitempty"`
-	// Index is the log index of the answer, for WatchJob.
+	// Index is the log index of the answer, after which a blocking read waits for a change.
 	Index uint64 `json:"index,omitempty"`
 }
 
@@ -75,7 +76,8 @@ type JobBalancer struct {
 	Reason          string `json:"reason,omitempty"`
 }
 
-// Slot is the place of one instance in a group. Events have only the fields up to ExitCode.
+// Slot is the place of one instance in a group. Of the fields that may be absent, events have only Run
+// and ExitCode.
 type Slot struct {
 	Name       string `json:"name"`
 	ProjectID  string `json:"project_id"`
@@ -201,6 +203,9 @@ func (c *Client) RunPlannedJob(ctx context.Context, spec *JobSpec, checkIndex st
 
 // putJob sends a spec to a path below its job. An older server gets it without its source, unless that hides values.
 func (c *Client) putJob(ctx context.Context, path string, query url.Values, spec *JobSpec, out any) error {
+	if spec == nil || spec.Name == "" {
+		return errors.New("the job has no name (want JobSpec.Name)")
+	}
 	err := c.exchange(ctx, http.MethodPut, jobPath(spec.Name)+path, query, spec, out)
 	unknown := IsStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "'source' was unexpected")
 	if spec.Source == nil || !unknown {

@@ -4,7 +4,7 @@ import "context"
 
 // JobPlan says what a submission would do.
 type JobPlan struct {
-	CheckIndex string `json:"check_index"` // for RunPlannedJob
+	CheckIndex string `json:"check_index"` // makes a submission fail if the plan has changed
 	Index      uint64 `json:"index"`       // of the state that was planned on
 	// Changed is false if the submission would do nothing.
 	Changed bool        `json:"changed"`

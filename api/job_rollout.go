@@ -19,7 +19,7 @@ type RolloutSpec struct {
 // RegionSpec is the job of one region.
 type RegionSpec struct {
 	Name       string  `json:"name"`
-	CheckIndex string  `json:"check_index,omitempty"` // as for RunPlannedJob
+	CheckIndex string  `json:"check_index,omitempty"` // that of the region's JobPlan
 	Job        JobSpec `json:"job"`
 }
 

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
+	"net/http"
 	"strings"
 )
 
@@ -229,4 +231,10 @@ type JobFile struct {
 type ParsedJob struct {
 	Name string  `json:"name"`
 	Job  JobSpec `json:"job"`
+}
+
+// ParseJob converts a job file that has only literal values and variables. It changes nothing.
+func (c *Client) ParseJob(ctx context.Context, file JobFile) (parsed ParsedJob, err error) {
+	err = c.Call(ctx, http.MethodPut, "/v1/job-file", file, &parsed)
+	return parsed, err
 }

@@ -16,7 +16,7 @@ type Orphan struct {
 	VCPUs      int64  `json:"vcpus"`
 	MemoryMiB  int64  `json:"memory_mib"`
 	Removing   bool   `json:"removing"`
-	// Unknown is set if the cluster has no instance for the guest. Name and the fields below are then
+	// Unknown is set if the cluster has no instance for the guest. Its name, owner, flavor and ports are then
 	// from the host's record of it, or empty without one.
 	Unknown   bool   `json:"unknown,omitempty"`
 	ProjectID string `json:"project_id,omitempty"`

@@ -56,7 +56,7 @@ type Plan struct {
 	// Partial is set if the time ran out. More instances may fit, and remedies may be missing.
 	Partial bool `json:"partial"`
 
-	// The other fields are for administrators.
+	// Hosts, NearestMiss, Best and Remedies are for administrators.
 	Hosts       []HostCount  `json:"hosts,omitempty"` // those with the most instances first
 	NearestMiss *Miss        `json:"nearest_miss,omitempty"`
 	Best        []HostWeight `json:"best,omitempty"` // the five best hosts for the first instance

@@ -6,7 +6,7 @@ import (
 	"net/url"
 )
 
-// Peer is a server in the Raft configuration. The fields after Health are empty if it is unreachable.
+// Peer is a server in the Raft configuration. If it is unreachable, the fields about its state are empty.
 type Peer struct {
 	ID           string `json:"id"`
 	Name         string `json:"name"`
@@ -25,6 +25,11 @@ type Peer struct {
 // Peers returns the servers in the Raft configuration.
 func (c *Client) Peers(ctx context.Context) ([]Peer, error) {
 	return list[Peer](ctx, c, "/v1/operator/raft/peers", nil, "peers")
+}
+
+// PeerAddresses returns the RPC addresses of those servers, without asking them.
+func (c *Client) PeerAddresses(ctx context.Context) ([]string, error) {
+	return list[string](ctx, c, "/v1/status/peers", nil, "peers")
 }
 
 // LogFormat returns the log format that the cluster uses.

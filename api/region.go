@@ -1,8 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/url"
+	"slices"
 )
 
 // Region is one cluster of a federation. A cluster that has joined no federation lists only itself.
@@ -55,6 +58,15 @@ type Promotion struct {
 // Regions asks all regions for their status.
 func (c *Client) Regions(ctx context.Context) ([]Region, error) {
 	return list[Region](ctx, c, "/v1/regions", nil, "regions")
+}
+
+// LocalRegion returns the region that answers the client's requests.
+func (c *Client) LocalRegion(ctx context.Context) (Region, error) {
+	all, err := c.Regions(ctx)
+	if i := slices.IndexFunc(all, func(r Region) bool { return r.Local }); i >= 0 {
+		return all[i], nil
+	}
+	return Region{}, cmp.Or(err, errors.New("the server is in none of its regions (want the name of one)"))
 }
 
 // RegionMembers returns the servers of all regions.

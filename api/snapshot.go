@@ -60,15 +60,6 @@ func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passp
 	return result.Index, err
 }
 
-// bodyType returns the media type of the request bodies for a path.
-func bodyType(path string) string {
-	if path == snapshotPath || isChunkPath(path) {
-		return "application/octet-stream"
-	}
-	return "application/json"
-}
-
-func (c Client) withPassphrase(passphrase string) *Client {
-	c.passphrase = passphrase
-	return &c
+func (c *Client) withPassphrase(passphrase string) *Client {
+	return c.withHeader(http.Header{"X-Kilonova-Passphrase": {passphrase}, "Content-Type": {binaryType}})
 }

@@ -6,11 +6,11 @@ import (
 	"strconv"
 )
 
-// Usage has the means over some time. A value that was not measured is nil.
+// Usage has the means over some time, for disks and networks per second. A value that was not measured is nil.
 type Usage struct {
 	CPUsUsed        *float64 `json:"cpus_used"` // 1 is one busy processor
 	MemoryUsedBytes *float64 `json:"memory_used_bytes"`
-	DiskReadBytes   *float64 `json:"disk_read_bytes"` // this one and the following are per second
+	DiskReadBytes   *float64 `json:"disk_read_bytes"`
 	DiskWriteBytes  *float64 `json:"disk_write_bytes"`
 	DiskReads       *float64 `json:"disk_reads"`
 	DiskWrites      *float64 `json:"disk_writes"`

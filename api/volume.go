@@ -7,8 +7,8 @@ import (
 	"strconv"
 )
 
-// Volume is a volume of the Block Storage API, and the state of its data. Events have only the fields
-// up to UpdatedAt.
+// Volume is a volume of the Block Storage API, and the state of its data. Events lack Type, Health,
+// Attachments, Layout, Messages and Path.
 type Volume struct {
 	ID        string `json:"id"`
 	Name      string `json:"name"`

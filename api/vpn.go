@@ -1,7 +1,9 @@
 package api
 
 import (
+	"context"
 	"fmt"
+	"net/http"
 	"time"
 )
 
@@ -57,4 +59,28 @@ verify-x509-name %s name
 // Profile returns the configuration of an OpenVPN client. The arguments are in PEM.
 func (v VPN) Profile(ca, certificate, key string) string {
 	return fmt.Sprintf(vpnProfile, v.Address, v.Port, v.ServerName, ca, certificate, key)
+}
+
+// VPN returns the VPN of the token's project. It fails with 404 if there is none.
+func (c *Client) VPN(ctx context.Context) (v VPN, err error) {
+	err = c.get(ctx, "/v1/vpn", nil, &v)
+	return v, err
+}
+
+// CreateVPN starts the VPN, and returns before its guest has booted.
+func (c *Client) CreateVPN(ctx context.Context, req VPNRequest) (v VPN, err error) {
+	err = c.Call(ctx, http.MethodPost, "/v1/vpn", req, &v)
+	return v, err
+}
+
+// CreateVPNProfile has a server make a key and a profile. To keep the key on this machine, use IssueCertificate
+// and VPN.Profile.
+func (c *Client) CreateVPNProfile(ctx context.Context, req VPNProfileRequest) (p VPNProfile, err error) {
+	err = c.Call(ctx, http.MethodPost, "/v1/vpn/profiles", req, &p)
+	return p, err
+}
+
+// DeleteVPN deletes the VPN with its instance and floating IP.
+func (c *Client) DeleteVPN(ctx context.Context) error {
+	return c.Call(ctx, http.MethodDelete, "/v1/vpn", nil, nil)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/posener/complete"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/internal/termtext"
 	"github.com/kilonova-cloud/kilonova/internal/userinfo"
 )
@@ -91,6 +92,9 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	if region := connection.native.Region(); region != "" && isNative(path) && !r.URL.Query().Has("region") {
 		r.URL.RawQuery = strings.TrimPrefix(r.URL.RawQuery+"&region="+url.QueryEscape(region), "&")
 	}
+	if s.general.stale && r.Method == http.MethodGet && isNative(path) && r.URL.Path != "/v1/event/stream" {
+		r.URL.RawQuery = strings.TrimSuffix("stale=true&"+r.URL.RawQuery, "&")
+	}
 	r.Header.Set("X-Auth-Token", connection.provider.Token())
 	r.Header.Set("Accept", "application/json")
 	if body != nil {
@@ -104,7 +108,7 @@ func (c *apiRequest) run(ctx context.Context, s *session, args []string) error {
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	response, err := client.Do(r)
 	if err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	defer response.Body.Close()
 	return c.print(s, response)
@@ -115,9 +119,9 @@ func isNative(path string) bool { return strings.HasPrefix(path+"/", "/v1/") }
 // rootOf returns the scheme and host that serve a path in the chosen region.
 func (c *connection) rootOf(ctx context.Context, path string) (string, error) {
 	if c.native.Region() == "" || isNative(path) {
-		return c.native.Address(), c.noAgent
+		return c.clients.ServerURL()
 	}
-	own, err := c.ownRegion(ctx)
+	own, err := c.native.LocalRegion(ctx)
 	return own.URL, err
 }
 

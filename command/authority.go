@@ -10,7 +10,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -54,7 +53,7 @@ func init() {
 					return err
 				}
 				return q.each(ctx, r, asked, func(item record) error {
-					err := q.in.call(ctx, http.MethodPut, r.at(item.text("id"), "revoke"), nil, nil)
+					err := q.connection.native.RevokeCertificate(ctx, item.text("id"))
 					if err == nil {
 						q.notef("Revoked: %s.", r.label(item))
 					}
@@ -66,8 +65,8 @@ func init() {
 		register(func() *definition {
 			return r.command(definition{name: name, output: true, synopsis: "Print " + what,
 				prose: "Prints " + what + " in PEM form."}, func(ctx context.Context, q *request) error {
-				var a api.Authority
-				if err := q.in.call(ctx, http.MethodGet, "v1/ca", nil, &a); err != nil {
+				a, err := q.connection.native.Authority(ctx)
+				if err != nil {
 					return err
 				}
 				return q.print(a, func(w io.Writer) { fmt.Fprint(w, part(a)) })
@@ -81,7 +80,7 @@ func init() {
 			prose: "Deletes the CA with its key and its list of certificates. The next certificate makes a new CA. " +
 				"There is no confirmation."},
 			func(ctx context.Context, q *request) error {
-				err := q.in.call(ctx, http.MethodDelete, "v1/ca", nil, nil)
+				err := q.connection.native.DeleteAuthority(ctx)
 				if err == nil {
 					q.notef("Deleted: the project's CA.")
 				}
@@ -153,5 +152,6 @@ func (q *request) issue(ctx context.Context, req api.IssueRequest) (c issued, er
 		req.CSR = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 		c.Key = authority.KeyPEM(key)
 	}
-	return c, q.in.call(ctx, http.MethodPost, issuedResource.path, req, &c.IssuedCertificate)
+	c.IssuedCertificate, err = q.connection.native.IssueCertificate(ctx, req)
+	return c, err
 }

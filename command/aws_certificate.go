@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
-
-	"github.com/kilonova-cloud/kilonova/api"
 )
 
 func init() {
@@ -15,16 +12,12 @@ func init() {
 			synopsis: "Print the certificate for bundles of images",
 			prose:    "Prints the certificate that euca-bundle-image and ec2-bundle-image need as --ec2cert.",
 			run: func(ctx context.Context, s *session, _ []string) error {
-				c, err := s.connect(ctx)
+				client, err := s.native(ctx)
 				if err != nil {
 					return err
 				}
-				in, err := c.nativeAPI()
+				certificate, err := client.BundleCertificate(ctx)
 				if err != nil {
-					return err
-				}
-				var certificate api.BundleCertificate
-				if err := in.call(ctx, http.MethodPost, "v1/aws/certificate", nil, &certificate); err != nil {
 					return err
 				}
 				return s.print(certificate, func(w io.Writer) { fmt.Fprint(w, certificate.PEM) })

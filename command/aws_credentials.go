@@ -15,6 +15,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 type awsProfile struct {
@@ -96,15 +97,15 @@ func (s *session) awsProfile(ctx context.Context, fresh bool) (p awsProfile, err
 	}
 	var index api.Index
 	_, err = c.provider.Request(ctx, http.MethodGet, p.EndpointURL+"/", &gophercloud.RequestOpts{JSONResponse: &index})
-	if err != nil && !gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
-		return p, friendly(err)
+	if err != nil && !cloud.IsStatus(err, http.StatusNotFound) {
+		return p, cloud.Explain(err)
 	}
 	if p.Region = index.AWSRegion; p.Region == "" {
 		return p, fmt.Errorf("%s serves neither EC2 nor S3 (want server.ec2.enabled or server.s3.enabled)",
 			p.EndpointURL)
 	}
-	if l.caFile != "" {
-		if p.CABundle, err = filepath.Abs(l.caFile); err != nil {
+	if l.CAFile != "" {
+		if p.CABundle, err = filepath.Abs(l.CAFile); err != nil {
 			return p, err
 		}
 	}

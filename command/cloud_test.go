@@ -46,9 +46,9 @@ import (
 	volumeapi "github.com/kilonova-cloud/kilonova/server/volume/api"
 )
 
-// cloud serves everything that the command line uses over HTTP, on an in-process core. Its hosts
+// testCloud serves everything that the command line uses over HTTP, on an in-process core. Its hosts
 // complete the steps of operations at once.
-type cloud struct {
+type testCloud struct {
 	t        *testing.T
 	url      string
 	core     *coretest.Core
@@ -64,7 +64,7 @@ type cloud struct {
 
 // newCloud starts a cloud without an administrator. Tests that use it change the environment, so
 // they cannot be parallel.
-func newCloud(t *testing.T, options ...func(*compute.Options)) *cloud {
+func newCloud(t *testing.T, options ...func(*compute.Options)) *testCloud {
 	t.Helper()
 	clearEnvironment(t)
 	store, err := blob.Open(t.TempDir(), nil)
@@ -80,7 +80,7 @@ func newCloud(t *testing.T, options ...func(*compute.Options)) *cloud {
 		{Name: "one", Addr: "127.0.0.1:4748", Role: "server", Status: "alive", Tags: map[string]string{
 			"id": "s1", "version": "9.9"}}}
 	core.Console = func(*instances.Instance, int) ([]byte, error) { return []byte("line 1\nline 2\n"), nil }
-	c := &cloud{t: t, core: core, logger: hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})}
+	c := &testCloud{t: t, core: core, logger: hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})}
 	propose(t, identities.TokenKeyRotate, core, nomadlike.RotateTokenKeys(nil, now(), time.Hour))
 	propose(t, instances.FlavorCreate, core, &instances.FlavorCreateRequest{
 		Flavor: instances.Flavor{ID: "1", Name: "m1.tiny", VCPUs: 1, MemoryMiB: 128, RootGiB: 1, Public: true}})
@@ -113,7 +113,7 @@ func propose[Req, Res any](t *testing.T, command fsm.Command[Req, Res], core *co
 	require.NoError(t, err)
 }
 
-func (c *cloud) handler(changes ...func(*compute.Options)) http.Handler {
+func (c *testCloud) handler(changes ...func(*compute.Options)) http.Handler {
 	auth := token.NewAuthenticator(c.core, nil)
 	net := network.New(c.core, network.Options{})
 	images := image.New(c.core, image.Options{MaxSize: 17<<20 - 1})
@@ -147,7 +147,7 @@ func (c *cloud) handler(changes ...func(*compute.Options)) http.Handler {
 
 // login creates the administrator and sets the environment for commands. The hash of the password
 // is cheap, because each command logs in.
-func (c *cloud) login() {
+func (c *testCloud) login() {
 	c.t.Helper()
 	request, err := bootstrap.Request(bootstrap.Options{AdminPassword: "secret", BcryptCost: bcrypt.MinCost,
 		Now: now()})
@@ -162,7 +162,7 @@ func (c *cloud) login() {
 }
 
 // switchProject creates a project and makes the administrator use it.
-func (c *cloud) switchProject(name string) {
+func (c *testCloud) switchProject(name string) {
 	c.t.Helper()
 	project, grant := c.admin.Projects[0], c.admin.Grants[0]
 	project.ID, project.Name = structs.ProjectID(name), name
@@ -173,7 +173,7 @@ func (c *cloud) switchProject(name string) {
 }
 
 // work completes the steps of operations until the test ends.
-func (c *cloud) work() {
+func (c *testCloud) work() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	sub, _ := c.core.Changes().Subscribe(c.core.Stale().Index())
@@ -193,7 +193,7 @@ func (c *cloud) work() {
 }
 
 // stepError reads c.fail for each step, because a call of Drive can last beyond a change of it.
-func (c *cloud) stepError(o *instances.Operation) string {
+func (c *testCloud) stepError(o *instances.Operation) string {
 	c.mu.Lock()
 	fail := c.fail
 	c.mu.Unlock()
@@ -203,14 +203,14 @@ func (c *cloud) stepError(o *instances.Operation) string {
 	return fail(o)
 }
 
-func (c *cloud) failWith(fail func(*instances.Operation) string) {
+func (c *testCloud) failWith(fail func(*instances.Operation) string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fail = fail
 }
 
 // upload creates an image.
-func (c *cloud) upload(name string) string {
+func (c *testCloud) upload(name string) string {
 	c.t.Helper()
 	path := filepath.Join(c.t.TempDir(), "disk.img")
 	require.NoError(c.t, os.WriteFile(path, make([]byte, 1<<20), 0o600))

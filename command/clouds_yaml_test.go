@@ -80,6 +80,7 @@ func TestFormsOfOpenrc(t *testing.T) {
 	t.Setenv("OS_PROJECT_NAME", "")
 	t.Setenv("OS_TENANT_NAME", "admin")
 	do(t, "flavor list")
+	require.Contains(t, run(t, "openrc", "-region", "west").out, "OS_REGION_NAME='west'")
 
 	conn, err := (&session{}).connect(t.Context())
 	require.NoError(t, err)

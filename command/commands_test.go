@@ -528,17 +528,3 @@ func TestAfter(t *testing.T) {
 		require.Equal(t, c.whole, whole)
 	}
 }
-
-func TestMessagesOfEveryService(t *testing.T) {
-	for body, want := range map[string]string{
-		`{"badRequest": {"code": 400, "message": "m"}}`:                     "m",
-		`{"error": {"code": 400, "title": "t", "message": "m"}}`:            "m",
-		`{"code": 400, "title": "t", "message": "m"}`:                       "m",
-		`{"code": "400 t", "title": "t", "message": "m<br /><br />\n\n\n"}`: "m",
-		`{"faultcode": "Client", "faultstring": "m", "debuginfo": null}`:    "m",
-		`<html>`: "", `{}`: "", `[]`: "",
-	} {
-		require.Equal(t, want, messageIn([]byte(body)))
-	}
-	require.Contains(t, messageIn([]byte(`{"receipt": {"methods": ["password"]}}`)), "second factor")
-}

@@ -5,14 +5,14 @@ import (
 	"context"
 	"flag"
 	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/gophercloud/gophercloud/v2"
 	"github.com/posener/complete"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // completionTimeout limits how long a shell waits for names.
@@ -74,8 +74,8 @@ func (c completer) Predict(line complete.Args) []string {
 	case "FILE", "PATH":
 		return complete.PredictFiles("*").Predict(line)
 	case "CLOUD":
-		_, all, _ := readClouds(cloudsFiles(), "clouds")
-		return slices.Sorted(maps.Keys(all))
+		names, _ := cloud.Names(s.general.options())
+		return names
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, completionTimeout)
 	defer cancel()
@@ -131,9 +131,4 @@ func (s *session) names(ctx context.Context, word string) (names []string) {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
-}
-
-func (c *connection) nativeAPI() (*service, error) {
-	return &service{ServiceClient: &gophercloud.ServiceClient{ProviderClient: c.provider,
-		Endpoint: c.native.Address() + "/"}}, c.noAgent
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/server/console"
 )
 
@@ -47,9 +48,9 @@ func (c *consoleProxy) flags(set *flag.FlagSet) {
 func (c *consoleProxy) run(ctx context.Context, s *session, args []string) error {
 	var servers []*url.URL
 	for _, arg := range args {
-		server, err := parseAddress(arg)
+		server, err := cloud.ParseAddress(arg)
 		if err != nil {
-			return err
+			return addressUsage(err)
 		}
 		servers = append(servers, server)
 	}

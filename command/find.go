@@ -14,6 +14,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // idPrefix matches what can stand for an id that begins with it. Shorter ones are too often names,
@@ -40,10 +42,10 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 		switch {
 		case err == nil && item.text(r.idKey) != "": // a name such as "detail" is another route
 			return item, nil
-		case err == nil, gophercloud.ResponseCodeIs(err, http.StatusNotFound):
-		case gophercloud.ResponseCodeIs(err, http.StatusBadRequest):
-		case gophercloud.ResponseCodeIs(err, http.StatusForbidden) && r.ownPath != "":
-		case gophercloud.ResponseCodeIs(err, http.StatusForbidden) && own:
+		case err == nil, cloud.IsStatus(err, http.StatusNotFound):
+		case cloud.IsStatus(err, http.StatusBadRequest):
+		case cloud.IsStatus(err, http.StatusForbidden) && r.ownPath != "":
+		case cloud.IsStatus(err, http.StatusForbidden) && own:
 		default:
 			return nil, err
 		}
@@ -52,12 +54,13 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 	how := "are named"
 	if err == nil && len(found) == 0 && r.idKey != r.nameKey && (r.anyPrefix || idPrefix.MatchString(asked)) {
 		how = "have ids that begin with"
-		found, err = r.list(ctx, &service{ServiceClient: in.ServiceClient, project: pick(r.anyPrefix, "", in.project)},
-			r.query(""), false)
+		wider := *in
+		wider.project = pick(r.anyPrefix, "", in.project)
+		found, err = r.list(ctx, &wider, r.query(""), false)
 		found = slices.DeleteFunc(found, func(i record) bool { return !beginsWith(i.text(r.idKey), asked) })
 	}
 	switch {
-	case own && gophercloud.ResponseCodeIs(err, http.StatusForbidden): // members cannot list users
+	case own && cloud.IsStatus(err, http.StatusForbidden): // members cannot list users
 		return r.get(ctx, in, in.user.ID)
 	case err != nil:
 		return nil, err

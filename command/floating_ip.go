@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,7 +12,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 
-	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 var floatingIPResource = newResource(resource{word: "floating-ip", noun: "floating IP",
@@ -46,10 +45,8 @@ func deleteFloatingIP(ctx context.Context, q *request, item record) error {
 
 // isOfVPN reports whether a floating IP leads to the project's VPN. A cloud that does not tell has none.
 func (q *request) isOfVPN(ctx context.Context, floating record) bool {
-	in, err := q.nativeAPI()
-	var v api.VPN
-	return err == nil && in.call(ctx, http.MethodGet, vpnResource.path, nil, &v) == nil &&
-		v.Address == floating.text("floating_ip_address")
+	v, err := q.connection.native.VPN(ctx)
+	return err == nil && v.Address == floating.text("floating_ip_address")
 }
 
 // forwardingView is a port forwarding as the command line prints it.
@@ -111,7 +108,7 @@ func (n *networkClient) floatingIPs(ctx context.Context,
 	options floatingips.ListOpts) ([]floatingips.FloatingIP, error) {
 	pages, err := floatingips.List(n.ServiceClient, options).AllPages(ctx)
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	return floatingips.ExtractFloatingIPs(pages)
 }

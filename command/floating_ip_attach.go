@@ -5,6 +5,8 @@ import (
 	"flag"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -51,7 +53,7 @@ func (c *floatingIPAttach) run(ctx context.Context, s *session, args []string) e
 	attached, err := floatingips.Update(ctx, n.ServiceClient, floating.text("id"),
 		floatingips.UpdateOpts{PortID: &port}).Extract()
 	if err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	return s.printFloatingIP(viewFloatingIP(attached, server.Name))
 }

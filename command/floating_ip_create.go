@@ -7,9 +7,10 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -63,14 +64,14 @@ func (c *floatingIPCreate) run(ctx context.Context, s *session, _ []string) erro
 	}
 	made, err := floatingips.Create(ctx, n.ServiceClient, floatingips.CreateOpts{
 		FloatingNetworkID: external.ID, PortID: port}).Extract()
-	if port != "" && gophercloud.ResponseCodeIs(err, http.StatusConflict) {
+	if port != "" && cloud.IsStatus(err, http.StatusConflict) {
 		has, _ := n.floatingIPs(ctx, floatingips.ListOpts{FloatingNetworkID: external.ID, PortID: port})
 		if len(has) > 0 {
 			return fmt.Errorf("%s already has the floating IP %s", printable(server.Name), has[0].FloatingIP)
 		}
 	}
 	if err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	return s.printFloatingIP(viewFloatingIP(made, server.Name))
 }

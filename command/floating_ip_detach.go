@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/floatingips"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -31,7 +33,7 @@ func init() {
 				floating, err := floatingips.Update(ctx, n.ServiceClient, item.text("id"), floatingips.UpdateOpts{
 					PortID: new("")}).Extract()
 				if err != nil {
-					return friendly(err)
+					return cloud.Explain(err)
 				}
 				return s.printFloatingIP(viewFloatingIP(floating, ""))
 			}),

@@ -9,6 +9,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -62,7 +63,7 @@ func (h *hostSession) setStatus(ctx context.Context, status, reason string) erro
 	}
 	if _, err := h.compute.Put(ctx, h.compute.ServiceURL("os-services", h.host.ID), body, nil,
 		&gophercloud.RequestOpts{OkCodes: []int{http.StatusOK}}); err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	h.notef("Host %s is %s.", h.host.Name, status)
 	return nil

@@ -20,7 +20,7 @@ const (
 )
 
 // newDrainer is newMovers with the leader's duties for drains and the rebalancer.
-func newDrainer(t *testing.T, hold func(*instances.Operation) bool) (*cloud, string) {
+func newDrainer(t *testing.T, hold func(*instances.Operation) bool) (*testCloud, string) {
 	c, id := newMovers(t, hold)
 	var duties sync.WaitGroup
 	duties.Go(func() { c.hosts.KeepDrains(t.Context(), c.core, c.logger) })

@@ -117,7 +117,7 @@ func (c *identityBootstrap) run(ctx context.Context, s *session, _ []string) err
 func useDataDir(g *generalFlags, dir string) string {
 	dir = cmp.Or(dir, os.Getenv("KILONOVA_DATA_DIR"), "/var/lib/kilonova")
 	if address, caFile := ownAddress(dir); address != "" {
-		g.address = cmp.Or(g.explicitAddress(), address)
+		g.address = cmp.Or(g.address, os.Getenv("KILONOVA_ADDR"), address)
 		g.caCert = cmp.Or(g.caCert, caFile, os.Getenv("OS_CACERT"))
 	}
 	return dir

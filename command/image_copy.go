@@ -45,9 +45,9 @@ func (c *imageCopy) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	from := connection.endpoint.Region
+	from := connection.clients.CatalogRegion()
 	switch token := connection.token(); {
-	case len(token.regions()) < 2:
+	case len(token.Regions()) < 2:
 		return errors.New("the cloud has only one region (want `kilonova region join` in another cluster)")
 	case from == "":
 		return usagef("missing -region (want the one that has the image)")

@@ -19,6 +19,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 	"github.com/posener/complete"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/server/image"
@@ -146,7 +147,7 @@ func (c *imageCreate) create(ctx context.Context, s *session, name, source strin
 	response := images.Create(creating, glance, c.options(name, disk.Format))
 	created, err := response.Extract()
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	id := created.ID
 	if room, err := strconv.ParseInt(response.Header.Get(image.RoomHeader), 10, 64); err == nil {
@@ -154,7 +155,7 @@ func (c *imageCreate) create(ctx context.Context, s *session, name, source strin
 	}
 	if err = s.upload(ctx, glance, id, disk); err == nil {
 		created, err = images.Get(ctx, glance, id).Extract()
-		err = friendly(err)
+		err = cloud.Explain(err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, removeImage(ctx, glance, id))
@@ -213,7 +214,7 @@ func (s *session) upload(ctx context.Context, glance *gophercloud.ServiceClient,
 		return cause
 	}
 	if err != nil {
-		return fmt.Errorf("upload: %w", friendly(err))
+		return fmt.Errorf("upload: %w", cloud.Explain(err))
 	}
 	result := "uploaded " + byteSize(d.Size)
 	if d.Trailer {
@@ -234,7 +235,7 @@ func removeImage(ctx context.Context, glance *gophercloud.ServiceClient, id stri
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	if err := images.Delete(ctx, glance, id).ExtractErr(); err != nil {
-		return fmt.Errorf("remove the unfinished image %s: %w", id, friendly(err))
+		return fmt.Errorf("remove the unfinished image %s: %w", id, cloud.Explain(err))
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"io"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/metadefload"
 )
 
@@ -42,6 +43,6 @@ func loadMetadefs(ctx context.Context, s *session, paths []string, overwrite boo
 	if err != nil {
 		return err
 	}
-	results, err := metadefload.Loader{Glance: glance, Overwrite: overwrite, Explain: friendly}.Load(ctx, files)
+	results, err := metadefload.Loader{Glance: glance, Overwrite: overwrite, Explain: cloud.Explain}.Load(ctx, files)
 	return errors.Join(err, s.print(results, func(w io.Writer) { table(w, metadefload.Rows(results)) }))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
@@ -98,13 +99,13 @@ func (c *firstCloud) createAdmin(ctx context.Context) (err error) {
 		return err
 	}
 	passwords := []string{string(staged)}
-	if cloud, err := readCloud(agent.AdminCloud, machineClouds); err == nil && cloud.get("password") != "" {
-		passwords = append(passwords, cloud.get("password")) // the file's CA or address may be out of date
+	if old := c.s.general.options().MachinePassword(); old != "" {
+		passwords = append(passwords, old) // the file's CA or address may be out of date
 	}
 	for _, password := range passwords {
 		if c.admin, err = c.logIn(ctx, password); err == nil {
 			return c.writeClouds(password)
-		} else if !errors.As(err, new(refusedLogin)) {
+		} else if !cloud.IsStatus(err, http.StatusUnauthorized) {
 			return err
 		}
 	}
@@ -130,12 +131,12 @@ func (c *firstCloud) bootstrap(ctx context.Context, password string) error {
 
 func (c *firstCloud) logIn(ctx context.Context, password string) (*connection, error) {
 	local := c.local()
-	tls, err := local.tlsConfig()
+	l, err := cloud.NewLogin(gophercloud.AuthOptions{Username: "admin", Password: password, DomainName: "Default",
+		TenantName: "admin"}, local.options())
 	if err != nil {
 		return nil, err
 	}
-	return local.connect(ctx, &login{tls: tls, auth: gophercloud.AuthOptions{Username: "admin", Password: password,
-		DomainName: "Default", TenantName: "admin", AllowReauth: true}})
+	return local.connect(ctx, l)
 }
 
 // writeClouds keeps the files that it replaces, which can have the only copy of another password.
@@ -200,10 +201,10 @@ func (c *firstCloud) createDirectType(ctx context.Context) error {
 		"extra_specs": t.ExtraSpecs.Set}}
 	_, err = storage.Post(ctx, storage.ServiceURL("types"), body, nil,
 		&gophercloud.RequestOpts{OkCodes: []int{http.StatusOK}})
-	if gophercloud.ResponseCodeIs(err, http.StatusConflict) {
+	if cloud.IsStatus(err, http.StatusConflict) {
 		return nil
 	}
-	return friendly(err)
+	return cloud.Explain(err)
 }
 
 func (c *firstCloud) createFlavors(ctx context.Context) error {
@@ -214,8 +215,8 @@ func (c *firstCloud) createFlavors(ctx context.Context) error {
 	for _, f := range agent.Flavors {
 		err := flavors.Create(ctx, compute, flavors.CreateOpts{Name: f.Name, VCPUs: f.VCPUs, RAM: int(f.MemoryMiB),
 			Disk: new(int(f.RootGiB))}).Err
-		if err != nil && !gophercloud.ResponseCodeIs(err, http.StatusConflict) {
-			return fmt.Errorf("%s: %w", f.Name, friendly(err))
+		if err != nil && !cloud.IsStatus(err, http.StatusConflict) {
+			return fmt.Errorf("%s: %w", f.Name, cloud.Explain(err))
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/command/agent"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
@@ -165,7 +166,7 @@ func (c *firstCloud) createNetwork(ctx context.Context, n *networkCreate) error 
 	}
 	var made networkRecord
 	if err := networks.Create(ctx, client.ServiceClient, &unfinished).ExtractInto(&made); err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	if _, err := n.fill(ctx, client, &made); err != nil {
 		return err
@@ -179,5 +180,5 @@ func (c *firstCloud) createNetwork(ctx context.Context, n *networkCreate) error 
 			}
 		}
 	}
-	return friendly(networks.Update(ctx, client.ServiceClient, made.ID, networks.UpdateOpts{Name: &n.name}).Err)
+	return cloud.Explain(networks.Update(ctx, client.ServiceClient, made.ID, networks.UpdateOpts{Name: &n.name}).Err)
 }

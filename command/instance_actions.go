@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // plainChanges are the actions that have no options.
@@ -131,7 +133,7 @@ func instanceRebuild() instanceChange {
 				return err
 			}
 			// Before 2.93 a root volume keeps its data.
-			q.in.Microversion = pick(imageOf(i) == "", "2.93", computeMicroversion)
+			q.in.Microversion = pick(imageOf(i) == "", "2.93", cloud.ComputeMicroversion)
 			return q.act(ctx, i, "rebuild", given(object{"imageRef": id, "key_name": key, "user_data": data}))
 		}}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/attach"
 )
 
@@ -131,7 +132,7 @@ func (c *instanceConsole) run(ctx context.Context, s *session, args []string) er
 	output, err := servers.ShowConsoleOutput(ctx, compute, server.ID, servers.ShowConsoleOutputOpts{
 		Length: c.lines}).Extract()
 	if err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	if _, err := io.WriteString(s.Out, output); err != nil || !c.follow {
 		return err
@@ -155,7 +156,7 @@ func followConsole(ctx context.Context, s *session, compute *gophercloud.Service
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
-			return friendly(err)
+			return cloud.Explain(err)
 		}
 		fresh, whole := after(seen, output)
 		if !whole {

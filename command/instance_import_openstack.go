@@ -6,45 +6,33 @@ import (
 	"io"
 	"strings"
 
-	"github.com/gophercloud/gophercloud/v2/openstack"
-	"github.com/gophercloud/gophercloud/v2/openstack/config"
+	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/imagedata"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/vmsource"
 )
 
 // connectToSource logs in to a cloud of clouds.yaml. It ignores the flags and variables that choose this cloud, so
 // that neither cloud gets the password of the other.
 func (s *session) connectToSource(ctx context.Context, name string) (*connection, error) {
-	settings, err := readCloud(name, cloudsFiles()...)
+	o := (&generalFlags{cloud: name, log: s.general.log}).options()
+	o.AskPassword = s.askPassword
+	clients, err := cloud.ConnectOpenStack(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	if settings.get("auth_url") == "" {
-		return nil, settings.lacks("auth_url")
+	return newConnection(ctx, clients), nil
+}
+
+// openAt is open for an older microversion than the usual one.
+func (c *connection) openAt(microversion string,
+	find func(context.Context) (*gophercloud.ServiceClient, error)) (*service, error) {
+	in, err := c.open(find)
+	if err == nil {
+		in.Microversion = microversion
 	}
-	general := &generalFlags{caCert: settings.get("cacert"), log: s.general.log}
-	l, err := settings.transport(general)
-	if err != nil {
-		return nil, err
-	}
-	auth, err := settings.authOptions()
-	if err != nil {
-		return nil, err
-	}
-	if settings.get("password")+auth.TokenID+auth.ApplicationCredentialSecret == "" { // not $OS_PASSWORD
-		auth.Password, err = s.askPassword(ctx, "Password in the cloud "+name)
-		if err != nil {
-			return nil, fmt.Errorf("%w, and %w", settings.lacks("password"), err)
-		}
-	}
-	client := general.httpClient(l.tls)
-	client.Transport = retryTransport{client.Transport}
-	provider, err := config.NewProviderClient(ctx, auth, config.WithHTTPClient(client))
-	if err != nil {
-		return nil, fmt.Errorf("log in at %s: %w", auth.IdentityEndpoint, friendly(err))
-	}
-	return &connection{provider: provider, endpoint: l.endpoint, settings: *settings}, nil
+	return in, err
 }
 
 // callOf returns the calls of an API that may be missing in the catalog, which matters only if it is used.
@@ -66,7 +54,7 @@ func (s *session) readFromCloud(ctx context.Context, place string,
 	if err != nil {
 		return nil, nil, err
 	}
-	compute, err := c.open("compute", openstack.NewComputeV2, "2.47")
+	compute, err := c.openAt("2.47", c.clients.Compute)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,7 +67,7 @@ func (s *session) readFromCloud(ctx context.Context, place string,
 		return nil, nil, fmt.Errorf("cloud %s: %w", name, err)
 	}
 	cloud := &vmsource.Cloud{Compute: compute.call, Image: images.call, Network: callOf(c.networkAPI()),
-		Volume: callOf(c.open("block storage", openstack.NewBlockStorageV3, "")), Say: line.Say, Warn: line.Note,
+		Volume: callOf(c.openAt("", c.clients.BlockStorage)), Say: line.Say, Warn: line.Note,
 		Download: func(ctx context.Context, id string) (io.ReadCloser, error) {
 			return imagedata.Download(ctx, images.ServiceClient, id).Extract()
 		}}

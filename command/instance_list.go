@@ -11,6 +11,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -51,7 +52,7 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 	}
 	pages, err := servers.List(compute, c.options).AllPages(ctx)
 	if err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	all, err := servers.ExtractServers(pages)
 	if err != nil {

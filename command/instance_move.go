@@ -12,6 +12,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // instanceMove is the common part of resize, migrate and evacuate: it requests an operation on one
@@ -60,7 +61,7 @@ func (c *instanceMove) do(ctx context.Context, s *session, name string,
 			return err
 		}
 		if err := m.ask(ctx, compute, server.ID); err != nil {
-			return friendly(err)
+			return cloud.Explain(err)
 		}
 		if c.detach {
 			break
@@ -77,7 +78,7 @@ func (c *instanceMove) do(ctx context.Context, s *session, name string,
 	}
 	server, err = servers.Get(ctx, compute, server.ID).Extract()
 	if err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	view := viewInstance(server)
 	return s.print(view, func(w io.Writer) {
@@ -119,7 +120,7 @@ func (s *session) waitOperation(ctx context.Context, c *connection, instance str
 			return ctx.Err()
 		}
 		if err != nil {
-			return friendly(err)
+			return cloud.Explain(err)
 		}
 		for id, o := range now {
 			if _, old := before[id]; old || o.Kind != m.kind || !o.Final() {

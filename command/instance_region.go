@@ -56,7 +56,7 @@ func (c *connection) enterRegionOf(ctx context.Context, id string) error {
 	return nil
 }
 
-func (c *connection) hasRegions() bool { return len(new(c.token()).regions()) > 1 }
+func (c *connection) hasRegions() bool { return len(c.token().Regions()) > 1 }
 
 // enter moves the native client, and the APIs that are opened afterwards, to the region of an instance that compute
 // has shown. compute itself stays: it passes requests for the instance on, which needs no trust in another CA.
@@ -64,11 +64,12 @@ func (c *connection) enter(compute *service, instance record) {
 	if c.home == nil {
 		c.home = new(*c)
 	}
-	c.native, c.endpoint, c.settings = c.home.native, c.home.endpoint, c.home.settings
+	c.native, c.clients = c.home.native, c.home.clients
 	var shown struct{ Links []any }
 	_ = instance.into(&shown) // without links it is here
 	if region := c.regionOf(compute.ServiceClient, shown.Links); region != "" {
-		c.native, c.endpoint.Region, c.settings = c.native.In(region), region, cloudSettings{}
+		c.clients = c.clients.In(region)
+		c.native = c.clients.API
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/keypairs"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -144,7 +146,7 @@ func (c *instanceRun) run(ctx context.Context, s *session, args []string) error 
 	}
 	created, err := s.createInstances(ctx, connection, compute, body, hints).Extract()
 	if err != nil {
-		return nameFlags(friendly(err))
+		return nameFlags(cloud.Explain(err))
 	}
 	return s.finish(ctx, connection, compute, created.ID, goal{"build", "ACTIVE"}, c.detach)
 }
@@ -256,7 +258,7 @@ func (s *session) finish(ctx context.Context, c *connection, compute *gopherclou
 	var err error
 	if detach {
 		server, err = servers.Get(ctx, compute, id).Extract()
-		err = friendly(err)
+		err = cloud.Explain(err)
 	} else {
 		server, err = s.wait(ctx, c, compute, id, g)
 	}

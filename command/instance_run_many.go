@@ -10,6 +10,8 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // reserving makes the Compute API answer with the reservation instead of its first instance.
@@ -38,11 +40,11 @@ func (s *session) runMany(ctx context.Context, c *connection, compute *gopherclo
 	body servers.CreateOptsBuilder, hints servers.SchedulerHintOptsBuilder, detach bool) error {
 	var made reservation
 	if err := s.createInstances(ctx, c, compute, reserving{body}, hints).Result.ExtractInto(&made); err != nil {
-		return nameFlags(friendly(err))
+		return nameFlags(cloud.Explain(err))
 	}
 	pages, err := servers.List(compute, made).AllPages(ctx)
 	if err != nil {
-		return fmt.Errorf("list the new instances: %w", friendly(err))
+		return fmt.Errorf("list the new instances: %w", cloud.Explain(err))
 	}
 	all, err := servers.ExtractServers(pages)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"net/url"
 	"os"
 	"os/exec"
 	"runtime"
@@ -17,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/command/attach"
 )
 
@@ -51,20 +51,18 @@ func (c *instanceTunnel) run(ctx context.Context, q *request) error {
 }
 
 func tunnelURL(q *connection, id string) (string, error) {
-	root := q.native.Address()
-	if q.native.Region() != "" && q.hasRegions() { // servers pass no WebSocket on to another region
-		compute, err := q.compute()
-		if err != nil {
-			return "", err
-		}
-		root = compute.Endpoint
+	if q.native.Region() == "" || !q.hasRegions() {
+		return q.native.SSHURL(id), nil
 	}
-	address, err := url.Parse(root)
+	root, err := q.root() // servers pass no WebSocket on to another region
 	if err != nil {
 		return "", err
 	}
-	address.Path = "/v1/instances/" + id + "/ssh"
-	return address.String(), nil
+	there, err := api.New(api.Config{Address: root})
+	if err != nil {
+		return "", err
+	}
+	return there.SSHURL(id), nil
 }
 
 // tunnelWorks tries the way to the guest's host. A load balancer may pass no WebSockets.

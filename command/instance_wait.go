@@ -15,6 +15,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 const (
@@ -118,13 +119,13 @@ func describe(g goal, o *api.Operation) string {
 // reached reports whether the response for the instance fulfills the goal, or can no longer do so.
 func (g goal) reached(server *servers.Server, err error) (done bool, failure error) {
 	switch {
-	case gophercloud.ResponseCodeIs(err, http.StatusNotFound):
+	case cloud.IsStatus(err, http.StatusNotFound):
 		if g.status == "" {
 			return true, nil
 		}
 		return false, fmt.Errorf("the instance was deleted")
 	case err != nil:
-		return false, friendly(err)
+		return false, cloud.Explain(err)
 	case server.TaskState != "" || server.Status == "BUILD":
 		return false, nil
 	case isOneOf(server.Status, cmp.Or(g.status, "SOFT_DELETED")):

@@ -62,7 +62,7 @@ func (f *follower) follow(ctx context.Context, j api.Job, err error) error {
 		err = f.await(ctx, func() (bool, error) {
 			f.reportRevert(ctx, &version)
 			f.reportSlots(ctx)
-			return f.job.Status != api.JobChanging && !deploys(&f.job, "running"), nil
+			return f.job.Settled(), nil
 		})
 	}
 	if api.IsStatus(err, http.StatusNotFound) && f.job.Goal == "purged" {
@@ -87,20 +87,15 @@ func deploys(j *api.Job, statuses ...string) bool {
 // verdict returns the error for a job that has settled. first is the job just after the command.
 func (f *follower) verdict(ctx context.Context, first *api.Job) error {
 	j := &f.job
-	if deploys(first, "running", "waiting", "paused") {
-		all, err := f.client.JobDeployments(ctx, j.Name)
-		if err != nil {
-			return err
+	err := f.client.DeploymentFailure(ctx, *first)
+	if ended, ok := errors.AsType[*api.DeploymentError](err); ok {
+		ended.Deployment.Reason = printable(ended.Deployment.Reason)
+		if ended.Deployment.Status == "failed" {
+			f.notef("Its logs: kilonova job logs -version %d %s", first.Version, j.Name)
 		}
-		for _, d := range all {
-			if d.Version == first.Version && (d.Status == "failed" || d.Status == "cancelled") {
-				if d.Status == "failed" {
-					f.notef("Its logs: kilonova job logs -version %d %s", d.Version, j.Name)
-				}
-				return fmt.Errorf("the deployment of version %d %s: %s", d.Version,
-					pick(d.Status == "failed", "has failed", "was cancelled"), printable(d.Reason))
-			}
-		}
+	}
+	if err != nil {
+		return err
 	}
 	switch {
 	case deploys(j, "paused"):

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
@@ -82,7 +83,7 @@ func (c *jobLogs) run(ctx context.Context, s *session, args []string) (err error
 			return err
 		} else if err != nil {
 			failure = exitError(ExitFailed)
-			s.notef("%s: %s", x.Name, printable(friendly(err).Error()))
+			s.notef("%s: %s", x.Name, printable(cloud.Explain(err).Error()))
 		}
 		if c.several && l.Offset == nil {
 			l.Output = fmt.Sprintf("==> %s <==\n%s\n", x.Name, strings.TrimSuffix(l.Output, "\n"))
@@ -192,7 +193,7 @@ func (c *jobLogs) printNew(ctx context.Context, x *api.Slot, at *logCursor, ende
 		l, err = api.SlotLog{InstanceID: o.InstanceID}, nil
 	}
 	if err != nil {
-		problem := printable(friendly(err).Error())
+		problem := printable(cloud.Explain(err).Error())
 		if problem != at.problem && ctx.Err() == nil {
 			c.notef("%s: %s", x.Name, problem)
 		}

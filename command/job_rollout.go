@@ -1,12 +1,10 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -83,16 +81,13 @@ func (c *jobPlan) planRegions(ctx context.Context, s *session, client *api.Clien
 
 // defaultRegion returns the region that commands use without -region.
 func (s *session) defaultRegion(ctx context.Context, client *api.Client) (string, error) {
-	if settings, err := s.general.settings(); err == nil {
-		if name := cmp.Or(os.Getenv("KILONOVA_REGION"), settings.get("region_name", "regions")); name != "" {
-			return name, nil
-		}
+	o := s.general.options()
+	o.Region = ""
+	if name := o.NamedRegion(); name != "" {
+		return name, nil
 	}
-	all, err := client.In("").Regions(ctx)
-	if i := slices.IndexFunc(all, func(r api.Region) bool { return r.Local }); i >= 0 {
-		return all[i].Name, nil
-	}
-	return "", err
+	own, err := client.In("").LocalRegion(ctx)
+	return own.Name, err
 }
 
 func (p rolloutPlan) write(w io.Writer) {

@@ -13,7 +13,7 @@ import (
 )
 
 // newJobCloud is a cloud that keeps its jobs, and has what the example needs.
-func newJobCloud(t *testing.T) *cloud {
+func newJobCloud(t *testing.T) *testCloud {
 	c := newNetworkCloud(t)
 	c.upload("kilonova-guest")
 	do(t, "network create -cidr 10.1.0.0/24 private")

@@ -9,8 +9,6 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-
-	"github.com/gophercloud/gophercloud/v2/openstack"
 )
 
 var balancerResource = newResource(resource{word: "load-balancer", noun: "load balancer",
@@ -18,7 +16,7 @@ var balancerResource = newResource(resource{word: "load-balancer", noun: "load b
 	ofProject: true})
 
 func (c *connection) balancerAPI() (*service, error) {
-	return c.open("load balancer", openstack.NewLoadBalancerV2, "")
+	return c.open(c.clients.LoadBalancer)
 }
 
 // balancerView is a load balancer as the command line prints it.

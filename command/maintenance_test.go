@@ -31,7 +31,7 @@ func fails(t *testing.T, want string, args ...string) result {
 }
 
 // becomeMember makes the following commands run as a member of another project.
-func (c *cloud) becomeMember() {
+func (c *testCloud) becomeMember() {
 	project, grant := c.admin.Projects[0], c.admin.Grants[0]
 	project.ID, project.Name, grant.ProjectID = "members", "members", "members"
 	member := slices.IndexFunc(c.admin.Roles, func(r identities.Role) bool { return r.Name == "member" })
@@ -76,7 +76,7 @@ func TestOperationCancel(t *testing.T) {
 }
 
 // awaitStep waits for an operation that is held at a step.
-func (c *cloud) awaitStep(step instances.StepName) (found *instances.Operation) {
+func (c *testCloud) awaitStep(step instances.StepName) (found *instances.Operation) {
 	require.Eventually(c.t, func() bool {
 		for found = range instances.ActiveOperations(c.core.Stale()) {
 			if found.Step == step {

@@ -11,6 +11,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -52,7 +53,7 @@ func (c *migrationAbort) run(ctx context.Context, s *session, args []string) err
 	}
 	if _, err := compute.Delete(ctx, compute.ServiceURL("servers", m.InstanceID, "migrations",
 		strconv.FormatInt(m.ID, 10)), nil); err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	if !c.detach {
 		if m, err = s.waitAborted(ctx, connection, compute, m); err != nil {

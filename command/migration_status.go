@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"github.com/gophercloud/gophercloud/v2"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -49,10 +51,10 @@ func progressOf(ctx context.Context, compute *gophercloud.ServiceClient, m *migr
 	_, err := compute.Get(ctx, compute.ServiceURL("servers", m.InstanceID, "migrations", strconv.FormatInt(m.ID, 10)),
 		&answer, nil)
 	switch {
-	case gophercloud.ResponseCodeIs(err, http.StatusNotFound) || gophercloud.ResponseCodeIs(err, http.StatusForbidden):
+	case cloud.IsStatus(err, http.StatusNotFound) || cloud.IsStatus(err, http.StatusForbidden):
 		return nil, nil
 	case err != nil:
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	case answer.Migration == migrationProgress{}:
 		return nil, nil
 	}

@@ -11,7 +11,7 @@ import (
 
 // newMovers returns a cloud with two hosts and the id of an instance on the first one. Operations
 // for which hold returns true do not progress.
-func newMovers(t *testing.T, hold func(*instances.Operation) bool) (*cloud, string) {
+func newMovers(t *testing.T, hold func(*instances.Operation) bool) (*testCloud, string) {
 	t.Helper()
 	c := newCloud(t)
 	c.core.Hold = hold

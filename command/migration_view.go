@@ -10,6 +10,8 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/migrations"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // migrationView is a migration as the command line prints it.
@@ -62,7 +64,7 @@ func listMigrations(ctx context.Context, compute *gophercloud.ServiceClient,
 			Links      []any `json:"migrations_links"`
 		}
 		if _, err := compute.Get(ctx, compute.ServiceURL("os-migrations")+"?"+query.Encode(), &page, nil); err != nil {
-			return nil, friendly(err)
+			return nil, cloud.Explain(err)
 		}
 		for i := range page.Migrations {
 			views = append(views, viewMigration(&page.Migrations[i]))

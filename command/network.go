@@ -9,6 +9,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/subnets"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 // networkClient is the network API's client. The API shows administrators the resources of all
@@ -78,7 +80,7 @@ func (r *networkRecord) view(all []subnets.Subnet) networkView {
 func (n *networkClient) networks(ctx context.Context, options networks.ListOpts) ([]networkRecord, error) {
 	pages, err := networks.List(n.ServiceClient, options).AllPages(ctx)
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	var all, usable []networkRecord
 	if err := networks.ExtractNetworksInto(pages, &all); err != nil {
@@ -125,7 +127,7 @@ func (n *networkClient) externalNetwork(ctx context.Context, asked string) (*net
 func (n *networkClient) subnets(ctx context.Context, options subnets.ListOpts) ([]subnets.Subnet, error) {
 	pages, err := subnets.List(n.ServiceClient, options).AllPages(ctx)
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	return subnets.ExtractSubnets(pages)
 }
@@ -155,7 +157,7 @@ func (p *portRecord) addresses() []string {
 func (n *networkClient) ports(ctx context.Context, options ports.ListOpts) ([]portRecord, error) {
 	pages, err := ports.List(n.ServiceClient, options).AllPages(ctx)
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	var all []portRecord
 	return all, ports.ExtractPortsInto(pages, &all)

@@ -13,6 +13,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/routers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/subnets"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -100,7 +102,7 @@ func (c *networkCreate) run(ctx context.Context, s *session, args []string) erro
 func (c *networkCreate) create(ctx context.Context, s *session, n *networkClient, _ []string) error {
 	var made networkRecord
 	if err := networks.Create(ctx, n.ServiceClient, c).ExtractInto(&made); err != nil {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	view, err := c.fill(ctx, n, &made)
 	if err != nil {
@@ -119,7 +121,7 @@ func (c *networkCreate) undo(ctx context.Context, n *networkClient, network stri
 	if err := n.removeNetwork(ctx, network); err != nil || c.newRouter == "" {
 		return err
 	}
-	return friendly(routers.Delete(ctx, n.ServiceClient, c.newRouter).ExtractErr())
+	return cloud.Explain(routers.Delete(ctx, n.ServiceClient, c.newRouter).ExtractErr())
 }
 
 // warn reports subnets that the Network API accepts but most guests cannot use.
@@ -168,7 +170,7 @@ func (c *networkCreate) fill(ctx context.Context, n *networkClient, made *networ
 	for _, text := range c.prefixes {
 		subnet, err := subnets.Create(ctx, n.ServiceClient, c.subnet(made.ID, netip.MustParsePrefix(text))).Extract()
 		if err != nil {
-			return nil, friendly(err)
+			return nil, cloud.Explain(err)
 		}
 		all = append(all, *subnet)
 	}
@@ -213,12 +215,12 @@ func (c *networkCreate) connectRouter(ctx context.Context, n *networkClient, net
 			GatewayInfo: &routers.GatewayInfo{NetworkID: network.ID}}).Extract()
 	}
 	if err != nil || network.External {
-		return friendly(err)
+		return cloud.Explain(err)
 	}
 	for _, subnet := range network.Subnets {
 		if _, err := routers.AddInterface(ctx, n.ServiceClient, router.ID, routers.AddInterfaceOpts{
 			SubnetID: subnet.ID}).Extract(); err != nil {
-			return friendly(err)
+			return cloud.Explain(err)
 		}
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/layer3/routers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -43,8 +45,8 @@ func (n *networkClient) removeNetwork(ctx context.Context, id string) error {
 	for _, p := range interfaces {
 		if _, err := routers.RemoveInterface(ctx, n.ServiceClient, p.DeviceID, routers.RemoveInterfaceOpts{
 			PortID: p.ID}).Extract(); err != nil {
-			return friendly(err)
+			return cloud.Explain(err)
 		}
 	}
-	return friendly(networks.Delete(ctx, n.ServiceClient, id).ExtractErr())
+	return cloud.Explain(networks.Delete(ctx, n.ServiceClient, id).ExtractErr())
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // newNetworkCloud is a cloud with a host that is connected to a physical network.
-func newNetworkCloud(t *testing.T, options ...func(*compute.Options)) *cloud {
+func newNetworkCloud(t *testing.T, options ...func(*compute.Options)) *testCloud {
 	c := newCloud(t, options...)
 	c.login()
 	host := c.core.AddHost("h1")

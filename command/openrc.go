@@ -1,8 +1,11 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"io"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -18,24 +21,22 @@ func init() {
 				if err != nil {
 					return err
 				}
-				if err := s.general.useServers(&cloudSettings{}); err != nil { // an openrc file has only the first
-					return err
+				if l.Auth.IdentityEndpoint, err = l.AuthURL(); err != nil {
+					return addressUsage(err)
 				}
-				if err := l.redirect(s.general.explicitAddress()); err != nil {
-					return err
-				}
+				l.Endpoint.Region = cmp.Or(s.general.options().NamedRegion(), l.Endpoint.Region)
 				if err := s.protectOutput(); err != nil {
 					return err
 				}
-				_, err = io.WriteString(s.Out, openrcText(l.variables()))
+				_, err = io.WriteString(s.Out, openrcText(loginVariables(l)))
 				return err
 			},
 		}
 	})
 }
 
-func (l *login) variables() [][2]string {
-	a := &l.auth
+func loginVariables(l *cloud.Login) [][2]string {
+	a := &l.Auth
 	variables := [][2]string{
 		{"OS_AUTH_URL", a.IdentityEndpoint}, {"OS_USERNAME", a.Username}, {"OS_USER_ID", a.UserID},
 		{"OS_PASSWORD", a.Password}, {"OS_TOKEN", a.TokenID},
@@ -43,7 +44,7 @@ func (l *login) variables() [][2]string {
 		{"OS_APPLICATION_CREDENTIAL_ID", a.ApplicationCredentialID},
 		{"OS_APPLICATION_CREDENTIAL_NAME", a.ApplicationCredentialName},
 		{"OS_APPLICATION_CREDENTIAL_SECRET", a.ApplicationCredentialSecret},
-		{"OS_REGION_NAME", l.endpoint.Region}, {"OS_IDENTITY_API_VERSION", "3"}, {"OS_CACERT", l.caFile},
+		{"OS_REGION_NAME", l.Endpoint.Region}, {"OS_IDENTITY_API_VERSION", "3"}, {"OS_CACERT", l.CAFile},
 	}
 	if scope := a.Scope; scope != nil {
 		variables = append(variables, [][2]string{

@@ -19,6 +19,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/selftest"
 	"github.com/kilonova-cloud/kilonova/internal/termtext"
 	"github.com/kilonova-cloud/kilonova/version"
@@ -81,10 +82,10 @@ func (c *operatorSelftest) run(ctx context.Context, s *session, _ []string) erro
 	if err != nil {
 		return err
 	}
-	if l.auth.ApplicationCredentialSecret != "" {
+	if l.Auth.ApplicationCredentialSecret != "" {
 		return errors.New("an application credential cannot log in to the test's project (want a password or a token)")
 	}
-	admin, err := s.general.connect(ctx, new(*l))
+	admin, err := s.general.connect(ctx, l)
 	if err != nil {
 		return err
 	}
@@ -167,7 +168,7 @@ func (c *operatorSelftest) chooseHosts(s *session, all []api.Host) (chosen []api
 }
 
 // prepareSelftest gives the test its project and its image, which is nil for a blank disk.
-func prepareSelftest(ctx context.Context, l *login, project *testProject, image *images.Image,
+func prepareSelftest(ctx context.Context, l *cloud.Login, project *testProject, image *images.Image,
 	test *selftest.Test) error {
 	inside, err := project.logIn(ctx, l)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/selftest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
 )
@@ -75,7 +76,7 @@ func uploadBlankImage(ctx context.Context, c *connection, name string) (selftest
 		err = imagedata.Upload(ctx, in.ServiceClient, image.ID, bytes.NewReader(make([]byte, 8<<20))).Err
 	}
 	if err != nil {
-		return image, fmt.Errorf("upload a blank image: %w", friendly(err))
+		return image, fmt.Errorf("upload a blank image: %w", cloud.Explain(err))
 	}
 	return image, nil
 }

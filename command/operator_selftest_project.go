@@ -13,6 +13,7 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/selftest"
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
@@ -138,7 +139,7 @@ var testQuotas = map[string]object{
 }
 
 // logIn makes the user an administrator of the project, lifts its quotas, and returns a connection to it.
-func (p *testProject) logIn(ctx context.Context, l *login) (*connection, error) {
+func (p *testProject) logIn(ctx context.Context, l *cloud.Login) (*connection, error) {
 	role, err := roleResource.find(ctx, p.identity, "admin")
 	if err != nil {
 		return nil, err
@@ -153,7 +154,7 @@ func (p *testProject) logIn(ctx context.Context, l *login) (*connection, error) 
 	if err != nil && ctx.Err() == nil {
 		p.session.notef("The test keeps default quotas: %v", err)
 	}
-	l.auth.Scope = &gophercloud.AuthScope{ProjectID: p.id}
+	l.Auth.Scope = &gophercloud.AuthScope{ProjectID: p.id}
 	return p.session.general.connect(ctx, l)
 }
 

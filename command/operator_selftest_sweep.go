@@ -13,6 +13,7 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2"
 
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
@@ -104,6 +105,6 @@ func sweepItem(ctx context.Context, r *resource, in *service, item record) error
 }
 
 func isDenied(err error) bool {
-	return gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) ||
-		gophercloud.ResponseCodeIs(err, http.StatusForbidden)
+	return cloud.IsStatus(err, http.StatusUnauthorized) ||
+		cloud.IsStatus(err, http.StatusForbidden)
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/networks"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -132,7 +134,7 @@ func (c *connection) instanceNames(ctx context.Context, allProjects bool) (map[s
 	}
 	pages, err := servers.ListSimple(compute, servers.ListOpts{AllTenants: allProjects}).AllPages(ctx)
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	all, err := servers.ExtractServers(pages)
 	names := map[string]string{}

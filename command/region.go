@@ -1,21 +1,14 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"slices"
-	"strings"
 	"time"
 
-	"github.com/gophercloud/gophercloud/v2"
-
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/server/identity"
 )
 
 func init() {
@@ -209,65 +202,6 @@ func regionFollow() *definition {
 			}
 			return s.print(region, func(io.Writer) { s.notef("Region %s follows the authoritative one.", region.Name) })
 		}}
-}
-
-// explicitRegion returns the region from the flag or the environment, or "".
-func (g *generalFlags) explicitRegion() string { return cmp.Or(g.region, os.Getenv("KILONOVA_REGION")) }
-
-// chooseRegion sets the region of the catalog's endpoints, and returns the one to name in requests to /v1. That is
-// "" outside a federation, because older servers refuse the parameter.
-func (g *generalFlags) chooseRegion(ctx context.Context, c *connection, authURL string) string {
-	token, members, atAddress := c.token(), 0, ""
-	to, err := parseAddress(authURL)
-	for _, entry := range token.Catalog {
-		for _, e := range entry.Endpoints {
-			if e.ID != identity.EndpointID(identity.Identity, "public", e.Region) {
-				continue
-			}
-			members++
-			if err == nil && e.URL == to.Scheme+"://"+to.Host+identity.Identity.Path {
-				atAddress = cmp.Or(atAddress, e.Region)
-			}
-		}
-	}
-	if name := g.explicitRegion(); name != "" {
-		c.endpoint.Region = name
-		return pick(slices.Equal(token.regions(), []string{name}), "", name)
-	}
-	if members < 2 {
-		return ""
-	}
-	c.endpoint.Region = cmp.Or(c.endpoint.Region, atAddress, token.regions()[0])
-	if g.explicitAddress() == "" || err != nil {
-		return c.endpoint.Region
-	}
-	// All requests stay at the named server: a restore must not go to the cloud's region, nor a list to a lost server.
-	locate := c.provider.EndpointLocator
-	c.provider.EndpointLocator = func(opts gophercloud.EndpointOpts) (string, error) {
-		if c.native.Region() != "" { // of an instance
-			return locate(opts)
-		}
-		own, err := c.ownRegion(ctx)
-		if err != nil {
-			return "", err
-		}
-		opts.Region = own.Name
-		url, err := locate(opts)
-		if path, ok := strings.CutPrefix(url, own.URL+"/"); ok {
-			url = to.Scheme + "://" + to.Host + "/" + path
-		}
-		return url, err
-	}
-	return ""
-}
-
-// ownRegion returns the region that answers the requests to /v1.
-func (c *connection) ownRegion(ctx context.Context) (api.Region, error) {
-	all, err := c.native.Regions(ctx)
-	if i := slices.IndexFunc(all, func(r api.Region) bool { return r.Local }); i >= 0 {
-		return all[i], nil
-	}
-	return api.Region{}, cmp.Or(err, errors.New("the server is in none of its regions (want -region)"))
 }
 
 func regionRemove() *definition {

@@ -25,8 +25,8 @@ import (
 )
 
 // newRegion serves the Identity API and the routes of regions. Its bootstrap secret is its name.
-func newRegion(t *testing.T, name string) (_ *cloud, stop func()) {
-	c := &cloud{t: t, core: coretest.New()}
+func newRegion(t *testing.T, name string) (_ *testCloud, stop func()) {
+	c := &testCloud{t: t, core: coretest.New()}
 	auth := token.NewAuthenticator(c.core, nil)
 	stop = federationtest.Start(t, c.core, name, func(f *federation.Federation) {
 		link := region.NewLink(c.core, f, hclog.NewNullLogger())
@@ -47,7 +47,7 @@ func newRegion(t *testing.T, name string) (_ *cloud, stop func()) {
 }
 
 // newRegions returns two clusters that have not joined. The environment has the administrator of east.
-func newRegions(t *testing.T) (east, west *cloud, stopEast func()) {
+func newRegions(t *testing.T) (east, west *testCloud, stopEast func()) {
 	clearEnvironment(t)
 	east, stopEast = newRegion(t, "east")
 	west, _ = newRegion(t, "west")
@@ -65,7 +65,7 @@ func runRegion(t *testing.T, code int, line string, args ...string) string {
 	return r.out + r.err
 }
 
-func joinRegions(t *testing.T, east, west *cloud) {
+func joinRegions(t *testing.T, east, west *testCloud) {
 	t.Helper()
 	created := run(t, "region", "token", "create", "-url", east.url, "west")
 	require.Contains(t, created.err, "The token admits region west until")

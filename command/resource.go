@@ -12,8 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gophercloud/gophercloud/v2"
-
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
@@ -139,7 +138,7 @@ func (r *resource) list(ctx context.Context, in *service, query url.Values, full
 	for {
 		var page record
 		err := in.call(ctx, http.MethodGet, strings.TrimSuffix(path+"?"+query.Encode(), "?"), nil, &page)
-		if gophercloud.ResponseCodeIs(err, http.StatusForbidden) && r.ownPath != "" && path != r.ownPath {
+		if cloud.IsStatus(err, http.StatusForbidden) && r.ownPath != "" && path != r.ownPath {
 			path = r.ownPath
 			continue
 		}
@@ -187,7 +186,7 @@ func (q *request) await(ctx context.Context, r *resource, in *service, id, doing
 	backoff := wait.Backoff{Min: 20 * time.Millisecond, Max: lookWithout}
 	for {
 		item, err := r.get(ctx, in, id)
-		if err == nil || gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
+		if err == nil || cloud.IsStatus(err, http.StatusNotFound) {
 			p.Say("%s: %s", doing, cmp.Or(item.text("status"), item.text("provisioning_status"), "gone"))
 			if finished, err := done(item); finished || err != nil {
 				if err != nil && (r == volumeResource || r == snapshotResource) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/groups"
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/extensions/security/rules"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -94,7 +96,7 @@ func (c *securityGroupAllow) allow(ctx context.Context, s *session, n *networkCl
 	if len(equal) == 0 {
 		rule, err := rules.Create(ctx, n.ServiceClient, options).Extract()
 		if err != nil {
-			return friendly(err)
+			return cloud.Explain(err)
 		}
 		equal, verb = append(equal, *rule), "lets"
 	}
@@ -139,7 +141,7 @@ func (n *networkClient) equalRules(ctx context.Context, o *rules.CreateOpts) (eq
 	answer := groups.Get(ctx, n.ServiceClient, o.SecGroupID)
 	group, err := answer.Extract()
 	if err != nil {
-		return nil, friendly(err)
+		return nil, cloud.Explain(err)
 	}
 	var raw struct { // SecGroupRule has 0 both for ICMP type 0 and for all types
 		Rules []map[string]any `json:"security_group_rules"`

@@ -9,8 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 
 	"github.com/gophercloud/gophercloud/v2"
+
+	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
@@ -50,7 +53,11 @@ func (c *connection) root() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return originOf(compute.Endpoint), nil
+	to, err := cloud.ParseAddress(compute.Endpoint)
+	if err != nil {
+		return "", err
+	}
+	return to.Scheme + "://" + to.Host, nil
 }
 
 func dashboardLink(ctx context.Context, s *session) (string, error) {
@@ -69,20 +76,20 @@ func dashboardLink(ctx context.Context, s *session) (string, error) {
 	var link struct{ Path string }
 	request := &gophercloud.RequestOpts{JSONResponse: &link, OkCodes: []int{http.StatusCreated}}
 	// Credentials get a longer session than the token, but go only to the server that has seen them.
-	if root == originOf(l.auth.IdentityEndpoint) && l.auth.TokenID == "" {
-		scope, err := l.auth.ToTokenV3ScopeMap()
+	if strings.HasPrefix(c.provider.IdentityEndpoint, root+"/") && l.Auth.TokenID == "" {
+		scope, err := l.Auth.ToTokenV3ScopeMap()
 		if err == nil {
-			request.JSONBody, err = l.auth.ToTokenV3CreateMap(scope)
+			request.JSONBody, err = l.Auth.ToTokenV3CreateMap(scope)
 		}
 		if err != nil {
 			return "", err
 		}
 	}
 	_, err = c.provider.Request(ctx, http.MethodPost, root+"/ui/link", request)
-	if gophercloud.ResponseCodeIs(err, http.StatusNotFound) {
+	if cloud.IsStatus(err, http.StatusNotFound) {
 		return "", fmt.Errorf("%s serves no dashboard (want a server with server.ui.enabled)", root)
 	} else if err != nil {
-		return "", friendly(err)
+		return "", cloud.Explain(err)
 	}
 	// Only the code is taken from the answer, because the link becomes an argument of a program.
 	to, err := url.Parse(link.Path)

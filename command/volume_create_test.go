@@ -13,7 +13,7 @@ import (
 )
 
 // newCloudWithStore returns a cloud with a login, the image "disk", and the host h1 with a volume store.
-func newCloudWithStore(t *testing.T) *cloud {
+func newCloudWithStore(t *testing.T) *testCloud {
 	c := newCloud(t)
 	c.login()
 	hosts := volumestest.Hosts{Proposer: c.core, State: c.core.Stale}

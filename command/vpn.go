@@ -5,24 +5,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/server/authority"
 )
 
-var vpnResource = &resource{word: "vpn", noun: "VPN", api: (*connection).nativeAPI, path: "v1/vpn"}
-
-type vpnView struct {
-	State      string `json:"state"`
-	Reason     string `json:"reason"`
-	Address    string `json:"address"`
-	Port       int    `json:"port"`
-	InstanceID string `json:"instance_id"`
-	NetworkID  string `json:"network_id"`
-	Clients    string `json:"clients"`
-}
+var vpnResource = &resource{word: "vpn", noun: "VPN", api: (*connection).nativeAPI}
 
 func init() {
 	r := vpnResource
@@ -33,8 +23,8 @@ func init() {
 			synopsis: "Print a profile for another client",
 			prose: "Prints a profile for OpenVPN with a new key, and a certificate for a year. " +
 				"`kilonova ca revoke NAME` ends it."}, func(ctx context.Context, q *request) error {
-			var v api.VPN
-			if err := q.in.call(ctx, http.MethodGet, r.path, nil, &v); err != nil {
+			v, err := q.connection.native.VPN(ctx)
+			if err != nil {
 				return err
 			}
 			return q.printProfile(ctx, v, q.args[0])
@@ -45,11 +35,19 @@ func init() {
 			prose: "Shows the VPN. It is pending or running while its instance builds or is active, and invalid if " +
 				"one of its parts was deleted or its certificate revoked. Otherwise it is down, as with a stopped " +
 				"instance."}, func(ctx context.Context, q *request) error {
-			var item record
-			if err := q.in.call(ctx, http.MethodGet, r.path, nil, &item); err != nil {
+			v, err := q.connection.native.VPN(ctx)
+			if err != nil {
 				return err
 			}
-			return printDetails[vpnView](q.session, item)
+			shown := struct {
+				api.VPN
+				Reason string `json:"reason"` // also if it is empty, for templates
+			}{v, v.Reason}
+			return q.print(shown, func(w io.Writer) {
+				details(w, [][2]string{{"State", v.State}, {"Reason", v.Reason}, {"Address", v.Address},
+					{"Port", strconv.Itoa(v.Port)}, {"Instance ID", v.InstanceID}, {"Network ID", v.NetworkID},
+					{"Clients", v.Clients}})
+			})
 		})
 	})
 	register(func() *definition {
@@ -57,7 +55,7 @@ func init() {
 			prose: "Deletes the VPN with its instance and floating IP. The certificates of clients stay valid. " +
 				"There is no confirmation."},
 			func(ctx context.Context, q *request) error {
-				err := q.in.call(ctx, http.MethodDelete, r.path, nil, nil)
+				err := q.connection.native.DeleteVPN(ctx)
 				if err == nil {
 					q.notef("Deleted: the project's VPN.")
 				}
@@ -87,8 +85,8 @@ func createVPNCommand() *definition {
 		if req.NetworkID, err = q.idOf(ctx, networkResource, network); err != nil {
 			return err
 		}
-		var v api.VPN
-		if err := q.in.call(ctx, http.MethodPost, vpnResource.path, req, &v); err != nil {
+		v, err := q.connection.native.CreateVPN(ctx, req)
+		if err != nil {
 			if network == "" && strings.Contains(err.Error(), " networks of the project ") {
 				return fmt.Errorf("%w; -network names the one to reach", err)
 			}
@@ -107,8 +105,8 @@ func (q *request) printProfile(ctx context.Context, v api.VPN, name string) erro
 		return fmt.Errorf("the VPN is invalid: %s (want it deleted and created again)", pick(v.Address == "",
 			"no port is forwarded to it", "its instance was deleted or its certificate revoked"))
 	}
-	var root api.Authority
-	if err := q.in.call(ctx, http.MethodGet, "v1/ca", nil, &root); err != nil {
+	root, err := q.connection.native.Authority(ctx)
+	if err != nil {
 		return err
 	}
 	c, err := q.issue(ctx, api.IssueRequest{Name: name})

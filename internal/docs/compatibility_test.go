@@ -80,7 +80,7 @@ func pages(t *testing.T) []page {
 		{"ec2.md", "EC2 and STS", named("ec2", "sts"), func(r *httpapi.Route) string { return ec2.Notes(r.Action) }},
 		{"s3.md", "S3", named("s3"), func(r *httpapi.Route) string { return s3api.Notes(r.Action) }},
 		{"placement.md", "Placement", below("/placement"), nil},
-		{"native.md", "Kilonova's own API", own, nil},
+		{nativePage, "Kilonova's own API", own, nil},
 	}
 	for _, s := range rest {
 		t.Errorf("service %s at %q has no page", s.Name, s.Prefix)

@@ -24,6 +24,9 @@ func TestFieldPages(t *testing.T) {
 	guide, err := os.ReadFile(filepath.Join(dir, "api.md"))
 	require.NoError(t, err)
 	for _, p := range pages(t) {
+		if p.file == nativePage {
+			continue // TestOpenAPI writes it
+		}
 		want, name := p.fields(), "fields/"+p.file
 		if !strings.Contains(want, "\n| body |") {
 			require.NoFileExists(t, filepath.Join(dir, name))
@@ -73,6 +76,9 @@ func (p page) fields() string {
 	return b.String()
 }
 
+// inCell escapes text for a table.
+var inCell = strings.NewReplacer("|", `\|`, "\n", `\n`, "\x00", `\0`)
+
 func fieldRows(s *httpapi.Service, r *httpapi.Route, place string, of *schema.Schema) string {
 	var b strings.Builder
 	lowest := r.Min
@@ -87,7 +93,7 @@ func fieldRows(s *httpapi.Service, r *httpapi.Route, place string, of *schema.Sc
 		if v := s.Versioning; v != nil && (f.Min > v.Min || f.Max != 0) {
 			notes = append(notes, versions(v, &httpapi.Route{Min: f.Min, Max: f.Max}))
 		}
-		values := strings.NewReplacer("|", `\|`, "\n", `\n`, "\x00", `\0`).Replace(cmp.Or(f.Values, "any"))
+		values := inCell.Replace(cmp.Or(f.Values, "any"))
 		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", place, f.Path, values, strings.Join(notes, ", "))
 	}
 	return b.String()

@@ -88,6 +88,8 @@ type Route struct {
 	Status int            // of success; 0 is 200
 	// Handler answers the request.
 	Handler Handler
+	// Doc describes the route in an OpenAPI document. Each route of /v1 has one.
+	Doc *Doc
 	// Raw routes (uploads, downloads, streams) read r.Request.Body and may write to r.Writer. Their
 	// handlers return Written if they did.
 	Raw bool

@@ -12,24 +12,34 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
-var issueSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["csr"], "properties": {
+var issueSchema = schema.Must(`{"title": "IssueRequest",
+	"type": "object", "additionalProperties": false, "required": ["csr"], "properties": {
 	"csr": {"type": "string"}, "name": {"type": "string"}, "usage": {"type": "string"}, "days": {"type": "integer"}}}`)
 
 // authorityRoutes work on the token's project.
 func authorityRoutes() []httpapi.Route {
 	const all, one = "/ca/certificates", "/ca/certificates/{id}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/ca", Rule: authority.RuleShow, Query: noQuery, Handler: showAuthority},
+		{Method: http.MethodGet, Path: "/ca", Rule: authority.RuleShow, Query: noQuery, Handler: showAuthority,
+			Doc: doc("getAuthority", "Show the project's CA and its CRL", api.Authority{})},
 		{Method: http.MethodDelete, Path: "/ca", Rule: authority.RuleDelete, Query: noQuery,
-			Status: http.StatusNoContent, Handler: func(r *httpapi.Request) (any, error) {
+			Status: http.StatusNoContent,
+			Doc:    doc("deleteAuthority", "Delete the project's CA", nil),
+			Handler: func(r *httpapi.Request) (any, error) {
 				return nil, authority.Delete(r.Context(), r.Core, r.Caller)
 			}},
-		{Method: http.MethodGet, Path: all, Rule: authority.RuleShow, Query: noQuery, Handler: listIssued},
-		{Method: http.MethodGet, Path: one, Rule: authority.RuleShow, Query: noQuery, Handler: showIssued},
+		{Method: http.MethodGet, Path: all, Rule: authority.RuleShow, Query: noQuery, Handler: listIssued,
+			Doc: doc("listIssuedCertificates", "List the CA's certificates",
+				listOf[api.IssuedCertificate]("certificates"))},
+		{Method: http.MethodGet, Path: one, Rule: authority.RuleShow, Query: noQuery, Handler: showIssued,
+			Doc: doc("getIssuedCertificate", "Show a certificate of the CA", api.IssuedCertificate{})},
 		{Method: http.MethodPost, Path: all, Rule: authority.RuleIssue, Query: noQuery, Body: issueSchema,
-			Status: http.StatusCreated, Handler: issue},
+			Status: http.StatusCreated, Handler: issue,
+			Doc: doc("issueCertificate", "Sign a request with the project's CA", api.IssuedCertificate{})},
 		{Method: http.MethodPut, Path: one + "/revoke", Rule: authority.RuleRevoke, Query: noQuery,
-			Status: http.StatusNoContent, Handler: func(r *httpapi.Request) (any, error) {
+			Status: http.StatusNoContent,
+			Doc:    doc("revokeCertificate", "Add a certificate to the CRL", nil),
+			Handler: func(r *httpapi.Request) (any, error) {
 				return nil, authority.Revoke(r.Context(), r.Core, r.Caller, r.Vars["id"])
 			}},
 	}

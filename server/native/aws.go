@@ -10,7 +10,9 @@ import (
 
 func awsRoutes() []httpapi.Route {
 	return []httpapi.Route{{Method: http.MethodPost, Path: "/aws/certificate", Query: noQuery,
-		Rule: httpapi.MemberOrAdmin("kilonova:aws:certificate"), Handler: func(r *httpapi.Request) (any, error) {
+		Rule: httpapi.MemberOrAdmin("kilonova:aws:certificate"),
+		Doc:  doc("getBundleCertificate", "Get the certificate for bundles of images", api.BundleCertificate{}),
+		Handler: func(r *httpapi.Request) (any, error) {
 			pem, err := bundle.Certificate(r.Context(), r.Core)
 			return api.BundleCertificate{PEM: pem}, err
 		}}}

@@ -26,5 +26,5 @@ func (s *service) restoreLost(r *httpapi.Request) (any, error) {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
 	lost, err := s.opts.Backups.RestoreLost(r.Context(), r.Caller, &req)
-	return map[string]any{"lost": lost}, err
+	return map[string]any{"lost": list(lost)}, err
 }

@@ -17,14 +17,19 @@ func (s *service) backupPolicyRoutes() []httpapi.Route {
 	show := httpapi.ReaderOrAdmin("kilonova:backup_policies:show")
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/backup-policies", Rule: show, Query: flagsQuery("all_projects"),
-			Handler: s.listBackupPolicies},
-		{Method: http.MethodGet, Path: one, Rule: show, Query: noQuery, Handler: s.showBackupPolicy},
+			Handler: s.listBackupPolicies,
+			Doc:     doc("listBackupPolicies", "List backup policies", listOf[api.BackupPolicy]("policies"))},
+		{Method: http.MethodGet, Path: one, Rule: show, Query: noQuery, Handler: s.showBackupPolicy,
+			Doc: doc("getBackupPolicy", "Show a backup policy by its id or name", api.BackupPolicy{})},
 		{Method: http.MethodPut, Path: one, Rule: backup.RuleSetPolicy, Query: noQuery,
-			Body: schemaOf[api.BackupPolicySpec]("cron", "keep"), Handler: s.setBackupPolicy},
+			Body: schemaOf[api.BackupPolicySpec]("cron", "keep"), Handler: s.setBackupPolicy,
+			Doc: doc("setBackupPolicy", "Create or replace the backup policy with a name", api.BackupPolicy{})},
 		{Method: http.MethodPost, Path: one + "/run", Rule: backup.RuleSetPolicy, Query: noQuery,
-			Status: http.StatusAccepted, Handler: s.runBackupPolicy},
+			Status: http.StatusAccepted, Handler: s.runBackupPolicy,
+			Doc: doc("runBackupPolicy", "Make all backups of a policy due", api.BackupPolicy{})},
 		{Method: http.MethodDelete, Path: one, Rule: backup.RuleSetPolicy, Query: noQuery,
-			Status: http.StatusNoContent, Handler: s.deleteBackupPolicy},
+			Status: http.StatusNoContent, Handler: s.deleteBackupPolicy,
+			Doc: doc("deleteBackupPolicy", "Delete a policy, and keep its backups", nil)},
 	}
 }
 

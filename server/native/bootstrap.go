@@ -27,10 +27,12 @@ func BootstrapService(secret string, others ...httpapi.Route) *httpapi.Service {
 	handler := func(r *httpapi.Request) (any, error) { return bootstrap(r, secret) }
 	return newService("/v1/identity", append([]httpapi.Route{
 		{Method: http.MethodPut, Path: "/bootstrap", Rule: httpapi.Anyone, Body: bootstrapSchema, Handler: handler,
-			Audited: true}}, others...))
+			Audited: true,
+			Doc:     doc("bootstrap", "Create the first administrator", api.Administrator{})}}, others...))
 }
 
-var bootstrapSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+var bootstrapSchema = schema.Must(`{"title": "BootstrapRequest",
+	"type": "object", "additionalProperties": false, "properties": {
 	"secret": {"type": "string"},
 	"user_name": {"type": "string", "minLength": 1, "maxLength": 255},
 	"project_name": {"type": "string", "minLength": 1, "maxLength": 64},

@@ -29,18 +29,25 @@ var (
 func (s *service) bucketRoutes() []httpapi.Route {
 	const bucket, object = "/buckets/{name}", "/buckets/{name}/object"
 	routes := []httpapi.Route{
-		{Method: http.MethodGet, Path: "/buckets", Rule: s3.RuleRead, Query: noQuery, Handler: s.listBuckets},
+		{Method: http.MethodGet, Path: "/buckets", Rule: s3.RuleRead, Query: noQuery, Handler: s.listBuckets,
+			Doc: doc("listBuckets", "List the project's buckets", listOf[api.Bucket]("buckets"))},
 		{Method: http.MethodPut, Path: bucket, Rule: s3.RuleManage, Query: noQuery, Status: http.StatusNoContent,
-			Handler: s.createBucket},
+			Handler: s.createBucket,
+			Doc:     doc("createBucket", "Create a bucket", nil)},
 		{Method: http.MethodDelete, Path: bucket, Rule: s3.RuleManage, Query: noQuery, Status: http.StatusNoContent,
-			Handler: s.deleteBucket},
+			Handler: s.deleteBucket,
+			Doc:     doc("deleteBucket", "Delete an empty bucket", nil)},
 		{Method: http.MethodGet, Path: bucket + "/objects", Rule: s3.RuleRead, Query: objectsQuery,
-			Handler: s.listObjects},
-		{Method: http.MethodGet, Path: object, Rule: s3.RuleRead, Query: objectQuery, Raw: true, Handler: s.getObject},
+			Handler: s.listObjects,
+			Doc:     doc("listObjects", "List 100 objects and folders", api.BucketPage{})},
+		{Method: http.MethodGet, Path: object, Rule: s3.RuleRead, Query: objectQuery, Raw: true, Handler: s.getObject,
+			Doc: doc("getObject", "Read an object", binary)},
 		{Method: http.MethodPut, Path: object, Rule: s3.RuleWrite, Query: objectQuery, Raw: true,
-			Status: http.StatusNoContent, Handler: s.putObject},
+			Status: http.StatusNoContent, Handler: s.putObject,
+			Doc: putObjectDoc},
 		{Method: http.MethodDelete, Path: object, Rule: s3.RuleWrite, Query: objectQuery, Status: http.StatusNoContent,
-			Handler: s.deleteObject},
+			Handler: s.deleteObject,
+			Doc:     doc("deleteObject", "Delete an object", nil)},
 	}
 	for i, route := range routes {
 		routes[i].Handler = func(r *httpapi.Request) (any, error) {

@@ -16,7 +16,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image/signature"
 )
 
-var certificateSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["pem"],
+var certificateSchema = schema.Must(`{"title": "CertificateRequest",
+	"type": "object", "additionalProperties": false, "required": ["pem"],
 	"properties": {"id": {"type": "string"}, "name": {"type": "string", "maxLength": 255}, "pem": {"type": "string"}}}`)
 
 var errNoProject = httpapi.Forbidden("certificates belong to projects (want a token for one)")
@@ -25,13 +26,17 @@ var errNoProject = httpapi.Forbidden("certificates belong to projects (want a to
 func certificateRoutes() []httpapi.Route {
 	show := httpapi.ReaderOrAdmin("kilonova:certificates:show")
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/certificates", Rule: show, Query: noQuery, Handler: listCertificates},
-		{Method: http.MethodGet, Path: "/certificates/{id}", Rule: show, Query: noQuery, Handler: showCertificate},
+		{Method: http.MethodGet, Path: "/certificates", Rule: show, Query: noQuery, Handler: listCertificates,
+			Doc: doc("listCertificates", "List the certificates for images", listOf[api.Certificate]("certificates"))},
+		{Method: http.MethodGet, Path: "/certificates/{id}", Rule: show, Query: noQuery, Handler: showCertificate,
+			Doc: doc("getCertificate", "Show a certificate that verifies images", api.Certificate{})},
 		{Method: http.MethodPost, Path: "/certificates", Rule: httpapi.MemberOrAdmin("kilonova:certificates:create"),
-			Query: noQuery, Body: certificateSchema, Status: http.StatusCreated, Handler: createCertificate},
+			Query: noQuery, Body: certificateSchema, Status: http.StatusCreated, Handler: createCertificate,
+			Doc: doc("createCertificate", "Store a certificate that verifies images", api.Certificate{})},
 		{Method: http.MethodDelete, Path: "/certificates/{id}",
 			Rule:  httpapi.MemberOrAdmin("kilonova:certificates:delete"),
-			Query: noQuery, Status: http.StatusNoContent, Handler: deleteCertificate},
+			Query: noQuery, Status: http.StatusNoContent, Handler: deleteCertificate,
+			Doc: doc("deleteCertificate", "Delete a certificate that verifies images", nil)},
 	}
 }
 

@@ -16,7 +16,8 @@ var (
 	ruleRevokeConsole = httpapi.MemberOrAdmin("kilonova:consoles:revoke")
 )
 
-var consoleSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["protocol"],
+var consoleSchema = schema.Must(`{"title": "ConsoleRequest",
+	"type": "object", "additionalProperties": false, "required": ["protocol"],
 	"properties": {"protocol": {"type": "string", "enum": ["vnc", "spice", "serial"]},
 	"read_only": {"type": "boolean"}}}`)
 

@@ -20,12 +20,16 @@ var zoneSchema = schema.Must(`{"type": "object", "additionalProperties": false, 
 func dnsRoutes() []httpapi.Route {
 	list := httpapi.ReaderOrAdmin("kilonova:dns:list")
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/dns/zones", Rule: list, Query: noQuery, Handler: listZones},
+		{Method: http.MethodGet, Path: "/dns/zones", Rule: list, Query: noQuery, Handler: listZones,
+			Doc: doc("listDNSZones", "List the zones in which the project may publish names", []api.DNSZone{})},
 		{Method: http.MethodPut, Path: "/dns/zones/{name}", Rule: httpapi.Admin("kilonova:dns:set_zone"),
-			Query: noQuery, Body: zoneSchema, Handler: setZone},
+			Query: noQuery, Body: zoneSchema, Handler: setZone,
+			Doc: doc("setDNSZone", "Create or replace a zone", api.DNSZone{})},
 		{Method: http.MethodDelete, Path: "/dns/zones/{name}", Rule: httpapi.Admin("kilonova:dns:delete_zone"),
-			Query: noQuery, Status: http.StatusNoContent, Handler: deleteZone},
-		{Method: http.MethodGet, Path: "/dns/records", Rule: list, Query: noQuery, Handler: listRecords},
+			Query: noQuery, Status: http.StatusNoContent, Handler: deleteZone,
+			Doc: doc("deleteDNSZone", "Remove a zone, and withdraw its names", nil)},
+		{Method: http.MethodGet, Path: "/dns/records", Rule: list, Query: noQuery, Handler: listRecords,
+			Doc: doc("listDNSRecords", "List the published names", []api.DNSRecord{})},
 	}
 }
 

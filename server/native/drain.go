@@ -34,13 +34,17 @@ func (s *service) drainRoutes() []httpapi.Route {
 	const path = "/hosts/{id}/drain"
 	return []httpapi.Route{
 		{Method: http.MethodPut, Path: path, Rule: maintenance.RuleDrain, Query: noQuery, Body: drainSchema,
-			Status: http.StatusAccepted, Handler: s.drain},
+			Status: http.StatusAccepted, Handler: s.drain,
+			Doc: doc("drainHost", "Disable hosts, and begin to move their instances away", api.Drain{})},
 		{Method: http.MethodGet, Path: path, Rule: httpapi.Admin("kilonova:hosts:drain:show"), Query: showQuery,
-			Handler: showDrain},
+			Handler: showDrain,
+			Doc:     doc("getDrain", "Show the last drain of a host", api.Drain{})},
 		{Method: http.MethodDelete, Path: path, Rule: maintenance.RuleDrain, Query: noQuery,
-			Status: http.StatusAccepted, Handler: s.cancelDrain},
+			Status: http.StatusAccepted, Handler: s.cancelDrain,
+			Doc: doc("cancelDrain", "End a drain after its present moves", api.Drain{})},
 		{Method: http.MethodPut, Path: "/drain/plan", Rule: maintenance.RulePlanDrain, Query: noQuery,
-			Body: drainPlanSchema, Handler: s.planDrain},
+			Body: drainPlanSchema, Handler: s.planDrain,
+			Doc: doc("planDrain", "Simulate a drain", api.DrainPlan{})},
 	}
 }
 

@@ -10,8 +10,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/job"
 )
 
-// errorFormat writes errors as {"error": {"kind": "invalid", "message": ...}}. The mistakes in
-// a job are listed beside that, in "errors".
+// failure is the body of an error response.
+type failure struct {
+	Error  api.Error    `json:"error"`
+	Errors job.Problems `json:"errors,omitempty"` // all mistakes in a job
+}
+
+// errorFormat writes errors as a failure.
 type errorFormat struct{}
 
 // Status implements httpapi.Errors.
@@ -20,10 +25,7 @@ func (errorFormat) Status(structs.Kind) int { return 0 }
 // Body implements httpapi.Errors.
 func (errorFormat) Body(f *httpapi.Fault, _ http.Header) any {
 	problems, _ := errors.AsType[job.Problems](f.Cause)
-	return struct {
-		Error  api.Error    `json:"error"`
-		Errors job.Problems `json:"errors,omitempty"`
-	}{api.Error{Kind: f.Kind.String(), Message: f.Message, RequestID: f.RequestID}, problems}
+	return failure{api.Error{Kind: f.Kind.String(), Message: f.Message, RequestID: f.RequestID}, problems}
 }
 
 // newService returns a service of Kilonova's own API.

@@ -17,14 +17,19 @@ func (s *service) exportRoutes() []httpapi.Route {
 	rule := backup.RuleExport
 	return []httpapi.Route{
 		{Method: post, Path: "/exports", Rule: rule, Query: noQuery, Body: schemaOf[api.ExportRequest]("instance_id"),
-			Status: http.StatusAccepted, Audited: true, Handler: s.beginExport},
-		{Method: http.MethodGet, Path: one, Rule: rule, Query: sessionQuery, Handler: s.showExport},
+			Status: http.StatusAccepted, Audited: true, Handler: s.beginExport,
+			Doc: doc("beginExport", "Open the disks of an instance", api.Export{})},
+		{Method: http.MethodGet, Path: one, Rule: rule, Query: sessionQuery, Handler: s.showExport,
+			Doc: doc("getExport", "Show an export", api.Export{})},
 		{Method: http.MethodGet, Path: one + "/disks/{disk}", Rule: rule, Query: chunksQuery,
+			Doc:     doc("listExportChunks", "List the chunks of an export's disk", api.ChunkPage{}),
 			Handler: func(r *httpapi.Request) (any, error) { return listChunks(r, s.serveExport) }},
 		{Method: http.MethodGet, Path: one + "/disks/{disk}/{chunk}", Rule: rule, Query: chunkQuery, Raw: true,
-			Handler: s.readChunk},
+			Handler: s.readChunk,
+			Doc:     doc("readChunk", "Read a chunk of an export", binary)},
 		{Method: post, Path: one + "/finish", Rule: rule, Query: noQuery, Body: schemaOf[api.ExportEnd]("session"),
-			Status: http.StatusNoContent, Handler: s.finishExport},
+			Status: http.StatusNoContent, Handler: s.finishExport,
+			Doc: doc("finishExport", "Close the disks of an export", nil)},
 	}
 }
 

@@ -11,7 +11,8 @@ import (
 // guestAgentRoutes also need Compute's rule for showing a server.
 func (s *service) guestAgentRoutes() []httpapi.Route {
 	return []httpapi.Route{{Method: http.MethodGet, Path: "/instances/{id}/guest-agent", Query: noQuery,
-		Rule: httpapi.ReaderOrAdmin("kilonova:instances:guest_agent"), Handler: s.guestAgent}}
+		Rule: httpapi.ReaderOrAdmin("kilonova:instances:guest_agent"), Handler: s.guestAgent,
+		Doc: doc("getGuestAgent", "Ask the agent in a guest", api.GuestAgent{})}}
 }
 
 func (s *service) guestAgent(r *httpapi.Request) (any, error) {

@@ -15,9 +15,11 @@ func (s *service) imageCopyRoutes() []httpapi.Route {
 	const path = "/image-copies/{id}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: path, Rule: httpapi.ReaderOrAdmin("kilonova:image_copies:show"),
-			Query: noQuery, Handler: s.showImageCopy},
+			Query: noQuery, Handler: s.showImageCopy,
+			Doc: doc("getImageCopy", "Show how far the copy of an image has come", api.ImageCopy{})},
 		{Method: http.MethodPut, Path: path, Rule: httpapi.MemberOrAdmin("kilonova:image_copies:create"),
-			Query: noQuery, Body: schemaOf[api.ImageCopyRequest]("from"), Handler: s.copyImage}}
+			Query: noQuery, Body: schemaOf[api.ImageCopyRequest]("from"), Handler: s.copyImage,
+			Doc: doc("copyImage", "Begin to copy an image from another region", api.ImageCopy{})}}
 }
 
 var errExternalImages = structs.Errorf(structs.KindConflict,

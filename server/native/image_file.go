@@ -17,10 +17,12 @@ var ruleUnpackImage = policy.Define("kilonova:images:unpack", policy.MemberOrAdm
 func (s *service) imageFileRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/distributions", Rule: httpapi.ReaderOrAdmin("kilonova:distributions:list"),
-			Query: noQuery, Handler: listDistributions},
+			Query: noQuery, Handler: listDistributions,
+			Doc: doc("listDistributions", "List the known cloud images", listOf[api.Distribution]("distributions"))},
 		{Method: http.MethodPut, Path: "/images/{id}/file", Rule: ruleUnpackImage, Raw: true,
 			Query:  onlyParameter(`"name": {"type": "string", "maxLength": 255}`),
-			Status: http.StatusNoContent, Handler: s.unpackImage},
+			Status: http.StatusNoContent, Handler: s.unpackImage,
+			Doc: doc("uploadImage", "Unpack a file, and store it as the data of a queued image", nil).Taking(binary)},
 	}
 }
 

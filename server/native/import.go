@@ -18,21 +18,28 @@ func (s *service) importRoutes() []httpapi.Route {
 	rule := backup.RuleImport
 	return []httpapi.Route{
 		{Method: post, Path: "/imports", Rule: rule, Query: noQuery, Body: importSchema, Status: http.StatusAccepted,
-			Handler: s.beginImport},
-		{Method: http.MethodGet, Path: one, Rule: rule, Query: sessionQuery, Handler: s.showImport},
+			Handler: s.beginImport,
+			Doc:     doc("beginImport", "Create a stopped instance whose disks the caller sends", api.Import{})},
+		{Method: http.MethodGet, Path: one, Rule: rule, Query: sessionQuery, Handler: s.showImport,
+			Doc: doc("getImport", "Show an import", api.Import{})},
 		{Method: http.MethodGet, Path: one + "/disks/{disk}", Rule: rule, Query: chunksQuery,
+			Doc:     doc("listImportChunks", "List the chunks that an import's disk has", api.ChunkPage{}),
 			Handler: func(r *httpapi.Request) (any, error) { return listChunks(r, s.serveImport) }},
 		{Method: http.MethodPut, Path: one + "/disks/{disk}/{chunk}", Rule: rule, Query: chunkQuery, Raw: true,
-			Status: http.StatusNoContent, Handler: s.writeChunk},
+			Status: http.StatusNoContent, Handler: s.writeChunk,
+			Doc: doc("writeChunk", "Replace a chunk of an import", nil).Taking(binary)},
 		{Method: post, Path: one + "/pause", Rule: rule, Query: noQuery, Body: schemaOf[api.ExportEnd]("session"),
-			Status: http.StatusAccepted, Handler: s.endImport(backups.VerbClose)},
+			Status: http.StatusAccepted, Handler: s.endImport(backups.VerbClose),
+			Doc: doc("pauseImport", "Flush and close the disks of an import", nil)},
 		{Method: post, Path: one + "/finish", Rule: rule, Query: noQuery, Body: schemaOf[api.ImportEnd]("session"),
-			Status: http.StatusAccepted, Handler: s.endImport(backups.VerbFinish)},
+			Status: http.StatusAccepted, Handler: s.endImport(backups.VerbFinish),
+			Doc: doc("finishImport", "Declare the disks of an import complete", nil)},
 	}
 }
 
 // importSchema leaves the manifest open, because readers of that format ignore unknown fields.
-var importSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["manifest"],
+var importSchema = schema.Must(`{"title": "ImportRequest",
+	"type": "object", "additionalProperties": false, "required": ["manifest"],
 	"properties": {"manifest": {"type": "object"}, "name": {"type": "string"}, "flavor_id": {"type": "string"},
 		"networks": {"type": "object", "additionalProperties": {"type": "string"}},
 		"volume_type": {"type": "string"}, "zone": {"type": "string"}, "dry_run": {"type": "boolean"},

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -53,10 +54,11 @@ func viewInstance(i *instances.Instance, admin bool) *instanceView {
 	return v
 }
 
-// withContext adds the running operation, the host's status and the explanation of the newest
+// withContext adds the addresses, the running operation, the host's status and the explanation of the newest
 // placement.
 func (v *instanceView) withContext(st state.Reader, i *instances.Instance, admin bool) *instanceView {
 	v.HostDown = hostIsDown(st, i)
+	v.Addresses, v.FloatingIPs = addressesOf(st, i.ID)
 	if i.OperationID != "" {
 		if op := instances.GetOperation(st, i.OperationID); op != nil {
 			v.Operation = viewOperation(op, admin)
@@ -152,7 +154,8 @@ func (s *service) listInstances(r *httpapi.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := view(r, instanceEvents(projectKey(project, all), "")...)
+	key := projectKey(project, all)
+	st, err := view(r, append(instanceEvents(key, ""), addressEvents(key)...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -213,11 +216,17 @@ func instancesMatching(r *httpapi.Request, source iter.Seq[*instances.Instance])
 
 func (s *service) showInstance(r *httpapi.Request) (any, error) {
 	id := structs.InstanceID(r.Vars["id"])
-	if i := instances.GetInstance(r.Core.Stale(), id); i != nil && !r.Can(policy.SeeProject, policy.Target{
-		ProjectID: i.ProjectID}) {
-		return nil, instanceNotFound(id)
+	wants := instanceEvents("", id)
+	if i := instances.GetInstance(r.Core.Stale(), id); i != nil {
+		if !r.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID}) {
+			return nil, instanceNotFound(id)
+		}
+		wants = append(wants, addressEvents(string(i.ProjectID))...)
 	}
-	st, err := view(r, instanceEvents("", id)...)
+	st, err := viewIf(r, func(e event.Event) bool {
+		port, isPort := e.Entity.(*networks.Port)
+		return !isPort || port.DeviceID == string(id) || port.DeviceID == ""
+	}, wants...)
 	if err != nil {
 		return nil, err
 	}

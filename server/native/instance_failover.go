@@ -20,9 +20,11 @@ var partitionBody = schema.Must(`{"type": "object", "additionalProperties": fals
 func (s *service) failoverRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/instances/{id}/failover", Rule: compute.RuleRestarts, Query: noQuery,
-			Handler: s.showRestart},
+			Handler: s.showRestart,
+			Doc:     doc("getInstanceFailover", "Simulate the loss of an instance's host", api.Restart{})},
 		{Method: http.MethodPut, Path: "/instances/{id}/on-partition", Rule: compute.RuleSetPartition, Query: noQuery,
-			Body: partitionBody, Status: http.StatusNoContent, Handler: s.setPartitionPolicy},
+			Body: partitionBody, Status: http.StatusNoContent, Handler: s.setPartitionPolicy,
+			Doc: doc("setOnPartition", "Set what a guest does when its host is cut off", nil)},
 	}
 }
 

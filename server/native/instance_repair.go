@@ -18,12 +18,15 @@ var imagePropertiesBody = schema.Must(`{"type": "object", "additionalProperties"
 func (s *service) repairRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodPut, Path: "/instances/{id}/image-properties", Rule: compute.RuleRepair, Query: noQuery,
-			Body: imagePropertiesBody, Status: http.StatusNoContent, Handler: s.changeImageProperties},
+			Body: imagePropertiesBody, Status: http.StatusNoContent, Handler: s.changeImageProperties,
+			Doc: doc("changeImageProperties", "Set image properties for the next start of an instance", nil)},
 		{Method: http.MethodPut, Path: "/instances/{id}/volumes/{volume}/refresh", Rule: compute.RuleRepair,
-			Query: noQuery, Status: http.StatusNoContent, Handler: s.refreshVolume},
+			Query: noQuery, Status: http.StatusNoContent, Handler: s.refreshVolume,
+			Doc: doc("refreshVolume", "Attach a volume of an external Cinder anew at the next start", nil)},
 		{Method: http.MethodDelete, Path: "/instances/{id}/protection", Query: noQuery,
 			Rule: httpapi.MemberOrAdmin("kilonova:instances:unprotect"), Status: http.StatusNoContent,
-			Handler: s.unprotect},
+			Handler: s.unprotect,
+			Doc:     doc("unprotectInstance", "Lift EC2's protection against stops and deletion", nil)},
 	}
 }
 

@@ -27,13 +27,17 @@ func (s *service) inventoryRoutes() []httpapi.Route {
 	local := flagsQuery("local")
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/uses", Rule: httpapi.ReaderOrAdmin("kilonova:uses:list"), Query: usesQuery,
-			Handler: listUses},
+			Handler: listUses,
+			Doc:     doc("listUses", "List what depends on a resource", api.Inventory{})},
 		{Method: http.MethodGet, Path: "/users/{id}/resources", Rule: httpapi.Admin("kilonova:users:resources"),
-			Query: local, Handler: s.userResources},
+			Query: local, Handler: s.userResources,
+			Doc: doc("listUserResources", "List what belongs to a user", api.Inventory{})},
 		{Method: http.MethodGet, Path: "/projects/{id}/resources", Rule: httpapi.Admin("kilonova:projects:resources"),
-			Query: local, Handler: s.projectResources},
+			Query: local, Handler: s.projectResources,
+			Doc: doc("listProjectResources", "List what a project has", api.Inventory{})},
 		{Method: http.MethodDelete, Path: "/projects/{id}/resources", Rule: httpapi.Admin("kilonova:projects:purge"),
-			Query: local, Handler: s.purgeProject},
+			Query: local, Handler: s.purgeProject,
+			Doc: doc("purgeProject", "Remove what a disabled project has, and list what is left", api.Inventory{})},
 	}
 }
 

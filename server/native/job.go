@@ -24,33 +24,53 @@ func (s *service) jobRoutes() []httpapi.Route {
 	get, put, show := http.MethodGet, http.MethodPut, httpapi.ReaderOrAdmin("kilonova:jobs:show")
 	routes := []httpapi.Route{
 		{Method: get, Path: "/jobs", Rule: httpapi.ReaderOrAdmin("kilonova:jobs:list"), Query: jobsQuery,
-			Handler: listJobs},
-		{Method: get, Path: "/jobs/{name}", Rule: show, Query: jobQuery, Handler: inProject(s.showWithWarnings)},
-		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: partsQuery, Handler: inProject(listSlots)},
+			Handler: listJobs,
+			Doc:     doc("listJobs", "List jobs", pageOf[api.Job]("jobs"))},
+		{Method: get, Path: "/jobs/{name}", Rule: show, Query: jobQuery, Handler: inProject(s.showWithWarnings),
+			Doc: doc("getJob", "Show a job", api.Job{})},
+		{Method: get, Path: "/jobs/{name}/slots", Rule: show, Query: partsQuery, Handler: inProject(listSlots),
+			Doc: doc("listSlots", "List the slots of a job", pageOf[api.Slot]("slots"))},
 		{Method: get, Path: "/jobs/{name}/slots/{slot}/log", Rule: job.RuleLog, Query: logQuery,
-			Handler: inProject(s.slotLog)},
-		{Method: get, Path: "/jobs/{name}/logs", Rule: show, Query: partsQuery, Handler: inProject(listKeptLogs)},
+			Handler: inProject(s.slotLog),
+			Doc:     doc("getSlotLog", "Read the output or the console of a slot", api.SlotLog{})},
+		{Method: get, Path: "/jobs/{name}/logs", Rule: show, Query: partsQuery, Handler: inProject(listKeptLogs),
+			Doc: doc("listKeptLogs", "List the logs that have outlasted their guests", pageOf[api.KeptLog]("logs"))},
 		{Method: get, Path: "/jobs/{name}/source", Rule: job.RuleSource, Query: sourceQuery,
-			Handler: inProject(showSource)},
-		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: partsQuery, Handler: inProject(listVersions)},
+			Handler: inProject(showSource),
+			Doc:     doc("getJobSource", "Show the file of a job's version", api.JobSource{})},
+		{Method: get, Path: "/jobs/{name}/versions", Rule: show, Query: partsQuery, Handler: inProject(listVersions),
+			Doc: doc("listJobVersions", "List the versions of a job", pageOf[api.JobVersion]("versions"))},
 		{Method: get, Path: "/jobs/{name}/deployments", Rule: show, Query: partsQuery,
-			Handler: inProject(listDeployments)},
-		{Method: get, Path: "/jobs/{name}/runs", Rule: show, Query: partsQuery, Handler: inProject(listRuns)},
-		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: runQuery, Body: jobSchema, Handler: s.runJob},
+			Handler: inProject(listDeployments),
+			Doc:     doc("listDeployments", "List the deployments of a job", pageOf[api.Deployment]("deployments"))},
+		{Method: get, Path: "/jobs/{name}/runs", Rule: show, Query: partsQuery, Handler: inProject(listRuns),
+			Doc: doc("listRuns", "List the runs of a batch job", pageOf[api.Run]("runs"))},
+		{Method: put, Path: "/jobs/{name}", Rule: job.RuleRun, Query: runQuery, Body: jobSchema, Handler: s.runJob,
+			Doc: doc("runJob", "Create, change or continue a job", api.Job{})},
 		{Method: put, Path: "/jobs/{name}/plan", Rule: job.RulePlan, Query: jobPlanQuery, Body: jobSchema,
-			Handler: s.planJob},
-		{Method: put, Path: "/job-file", Rule: job.RulePlan, Query: noQuery, Body: jobFileSchema, Handler: s.parseJob},
-		jobAction("scale", job.RuleScale, s.scaleJob, "count"),
-		jobAction("revert", job.RuleRevert, s.revertJob),
-		jobAction("renew", job.RuleRun, s.renewJob, "secret"),
-		jobAction("restart", job.RuleRestart, s.restartJob),
-		jobAction("dispatch", job.RuleDispatch, s.dispatchJob),
+			Handler: s.planJob,
+			Doc:     doc("planJob", "Tell what the submission of a job would do", api.JobPlan{})},
+		{Method: put, Path: "/job-file", Rule: job.RulePlan, Query: noQuery, Body: jobFileSchema, Handler: s.parseJob,
+			Doc: doc("parseJob", "Convert a plain job file to JSON", api.ParsedJob{})},
+		jobAction("scale", job.RuleScale, s.scaleJob,
+			doc("scaleJob", "Set the count of a group", api.Job{}), "count"),
+		jobAction("revert", job.RuleRevert, s.revertJob,
+			doc("revertJob", "Submit a copy of an earlier version", api.Job{})),
+		jobAction("renew", job.RuleRun, s.renewJob,
+			doc("renewJobSecret", "Give a job the newest version of a secret", api.Job{}), "secret"),
+		jobAction("restart", job.RuleRestart, s.restartJob,
+			doc("restartJob", "Begin to restart slots", api.Job{})),
+		jobAction("dispatch", job.RuleDispatch, s.dispatchJob,
+			doc("dispatchJob", "Start a run of a batch job", api.Run{})),
 		{Method: http.MethodDelete, Path: "/jobs/{name}", Rule: job.RuleStop, Query: purgeQuery,
-			Status: http.StatusAccepted, Handler: inProject(s.stopJob)},
+			Status: http.StatusAccepted, Handler: inProject(s.stopJob),
+			Doc: doc("stopJob", "Begin to delete the instances of a job", nil)},
 	}
 	for _, order := range []jobs.Order{jobs.Promote, jobs.Pause, jobs.Resume, jobs.Fail} {
 		routes = append(routes, httpapi.Route{Method: put, Path: "/jobs/{name}/" + string(order), Rule: job.RuleOrder,
-			Query: noQuery, Handler: func(r *httpapi.Request) (any, error) {
+			Query: noQuery,
+			Doc:   doc(string(order)+"Deployment", "Tell the deployment of a job to "+string(order), api.Job{}),
+			Handler: func(r *httpapi.Request) (any, error) {
 				return changedJob(r, s.opts.Jobs.Order(r.Context(), r.Caller, r.Vars["name"], order))
 			}})
 	}
@@ -80,9 +100,11 @@ func inProject(handler func(*httpapi.Request) (any, error)) func(*httpapi.Reques
 
 // jobAction returns the route below a job whose body is a T.
 func jobAction[T any](name string, rule *policy.Rule, act func(*httpapi.Request, T) (any, error),
-	required ...string) httpapi.Route {
+	about *httpapi.Doc, required ...string) httpapi.Route {
 	return httpapi.Route{Method: http.MethodPut, Path: "/jobs/{name}/" + name, Rule: rule, Query: noQuery,
-		Body: schemaOf[T](required...), Handler: func(r *httpapi.Request) (any, error) {
+		Body: schemaOf[T](required...),
+		Doc:  about,
+		Handler: func(r *httpapi.Request) (any, error) {
 			var request T
 			if err := body.Unmarshal(r.Body, &request); err != nil {
 				return nil, httpapi.BadRequest("invalid request: %v", err)
@@ -108,7 +130,9 @@ func formOf(t reflect.Type) map[string]any {
 		return map[string]any{"type": []string{"string", "integer"}}
 	case t == reflect.TypeFor[api.Command]():
 		return map[string]any{"type": []string{"string", "array"}, "items": formOf(t.Elem())}
-	case t.Kind() == reflect.String || t == reflect.TypeFor[[]byte]() || t == reflect.TypeFor[api.Time]():
+	case t == reflect.TypeFor[[]byte]():
+		return map[string]any{"type": "string", "contentEncoding": "base64"}
+	case t.Kind() == reflect.String || t == reflect.TypeFor[api.Time]():
 		return map[string]any{"type": "string"}
 	case t.Kind() == reflect.Bool:
 		return map[string]any{"type": "boolean"}
@@ -121,12 +145,12 @@ func formOf(t reflect.Type) map[string]any {
 	case t.Kind() != reflect.Struct:
 		return map[string]any{"type": "integer"}
 	}
-	fields := map[string]any{}
+	properties := map[string]any{}
 	for field := range t.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		fields[name] = formOf(field.Type)
+		properties[name] = formOf(field.Type)
 	}
-	return map[string]any{"type": "object", "additionalProperties": false, "properties": fields}
+	return map[string]any{"title": t.Name(), "type": "object", "additionalProperties": false, "properties": properties}
 }
 
 var (

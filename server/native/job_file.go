@@ -12,7 +12,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 )
 
-var jobFileSchema = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["text"], "properties":
+var jobFileSchema = schema.Must(`{"title": "JobFile",
+	"type": "object", "additionalProperties": false, "required": ["text"], "properties":
 	{"text": {"type": "string"}, "variables": {"type": "object", "additionalProperties": {"type": "string"}}}}`)
 
 // parseJob reads a job file for clients that cannot.

@@ -23,11 +23,14 @@ func (s *service) rolloutRoutes() []httpapi.Route {
 	const path, boolean = "/jobs/{name}/rollout", `{"type": "string", "enum": ["true", "false", ""]}`
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: path, Rule: httpapi.ReaderOrAdmin("kilonova:jobs:rollout"),
-			Query: onlyParameter(projectParameter + `, "stale": ` + boolean), Handler: inProject(showRollout)},
+			Query: onlyParameter(projectParameter + `, "stale": ` + boolean), Handler: inProject(showRollout),
+			Doc: doc("getRollout", "Show the newest rollout of a job", api.Rollout{})},
 		{Method: http.MethodPut, Path: path, Rule: job.RuleRun, Query: noQuery, Body: schemaOf[api.RolloutSpec](),
-			Handler: s.runRollout},
+			Handler: s.runRollout,
+			Doc:     doc("runRollout", "Begin to submit a job to several regions", api.Rollout{})},
 		{Method: http.MethodDelete, Path: path, Rule: job.RuleStop, Status: http.StatusAccepted,
 			Query: onlyParameter(projectParameter + `, "purge": ` + boolean),
+			Doc:   doc("cancelRollout", "End the rollout of a job", nil),
 			Handler: inProject(func(r *httpapi.Request) (any, error) {
 				return nil, s.opts.Jobs.CancelRollout(r.Context(), r.Caller, r.Vars["name"], flag(r, "purge"))
 			})}}

@@ -31,14 +31,19 @@ type Membership interface {
 func MembershipService(m Membership) *httpapi.Service {
 	h, admin := membership{m}, httpapi.Admin
 	s := newService("/v1/membership", []httpapi.Route{
-		{Method: http.MethodGet, Path: "/tokens", Rule: admin("kilonova:join_tokens:list"), Handler: listJoinTokens},
+		{Method: http.MethodGet, Path: "/tokens", Rule: admin("kilonova:join_tokens:list"), Handler: listJoinTokens,
+			Doc: doc("listJoinTokens", "List the join tokens that can be used", listOf[api.JoinToken]("tokens"))},
 		{Method: http.MethodPut, Path: "/tokens", Rule: admin("kilonova:join_tokens:create"), Body: joinTokenSchema,
-			Handler: h.createToken},
+			Handler: h.createToken,
+			Doc:     doc("createJoinToken", "Create a join token", api.JoinToken{})},
 		{Method: http.MethodDelete, Path: "/tokens/{id}", Rule: admin("kilonova:join_tokens:revoke"),
-			Status: http.StatusNoContent, Handler: revokeJoinToken},
-		{Method: http.MethodGet, Path: "/keyring", Rule: admin("kilonova:keyring:list"), Handler: h.listKeys},
+			Status: http.StatusNoContent, Handler: revokeJoinToken,
+			Doc: doc("revokeJoinToken", "Revoke a join token", nil)},
+		{Method: http.MethodGet, Path: "/keyring", Rule: admin("kilonova:keyring:list"), Handler: h.listKeys,
+			Doc: doc("listGossipKeys", "List the fingerprints of the gossip keys", listOf[string]("keys"))},
 		{Method: http.MethodPut, Path: "/keyring/rotate", Rule: admin("kilonova:keyring:rotate"),
-			Body: schema.Must(`{"type": "object", "additionalProperties": false}`), Handler: h.rotate},
+			Body: schema.Must(`{"type": "object", "additionalProperties": false}`), Handler: h.rotate,
+			Doc: doc("rotateGossipKey", "Replace the gossip key", listOf[string]("missed"))},
 	})
 	s.Scopes = policy.SystemScope
 	return s
@@ -46,7 +51,8 @@ func MembershipService(m Membership) *httpapi.Service {
 
 type membership struct{ Membership }
 
-var joinTokenSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+var joinTokenSchema = schema.Must(`{"title": "JoinTokenRequest",
+	"type": "object", "additionalProperties": false, "properties": {
 	"role": {"type": "string", "enum": ["client", "server"]},
 	"host_id": {"type": "string", "minLength": 1, "maxLength": 64},
 	"ttl_seconds": {"type": "integer", "minimum": 1, "maximum": 31536000}}}`)
@@ -101,7 +107,7 @@ func revokeJoinToken(r *httpapi.Request) (any, error) {
 }
 
 func (m membership) listKeys(*httpapi.Request) (any, error) {
-	return map[string]any{"keys": m.GossipKeyIDs()}, nil
+	return map[string]any{"keys": list(m.GossipKeyIDs())}, nil
 }
 
 func (m membership) rotate(r *httpapi.Request) (any, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -15,10 +16,14 @@ import (
 func MonitorService(logger hclog.InterceptLogger) *httpapi.Service {
 	m := monitor{logger}
 	s := newService("/v1/agent/monitor", []httpapi.Route{{Method: http.MethodGet, Path: "",
-		Rule: httpapi.Admin("kilonova:agent:monitor"), Handler: m.stream, Raw: true, WatchesToken: true}})
+		Rule: httpapi.Admin("kilonova:agent:monitor"), Query: monitorQuery, Handler: m.stream,
+		Raw: true, WatchesToken: true,
+		Doc: doc("streamLog", "Stream the server's log without an end", plainText)}})
 	s.Scopes = policy.SystemScope
 	return s
 }
+
+var monitorQuery = schema.Must(`{"type": "object", "properties": {"log_level": {"type": "string"}}}`)
 
 const monitorEnded = "The log ends here, because the token is no longer accepted.\n"
 

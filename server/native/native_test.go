@@ -214,7 +214,9 @@ func TestAccess(t *testing.T) {
 			}
 		}
 	}
-	for _, r := range (&service{opts: Options{Metrics: http.NotFoundHandler()}}).routes() {
+	s := &service{opts: Options{Metrics: http.NotFoundHandler()}}
+	for _, r := range slices.Concat(s.serverRoutes(), s.hostRoutes(), s.instanceRoutes(), s.cloudRoutes(),
+		s.metricsRoutes()) {
 		path := strings.NewReplacer("{id}", "[^/?]+", "{name}", "[^/?]+").Replace(r.Path)
 		template := regexp.MustCompile("^" + path + `(\?|$)`)
 		assert.True(t, r.Method != "GET" || slices.ContainsFunc(cases, func(c struct {

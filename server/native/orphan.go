@@ -47,7 +47,8 @@ func listOrphans(r *httpapi.Request) (any, error) {
 	return map[string]any{"orphans": out}, nil
 }
 
-var adoptSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+var adoptSchema = schema.Must(`{"title": "Adoption",
+	"type": "object", "additionalProperties": false, "properties": {
 	"name": {"type": "string", "maxLength": 255}, "flavor": {"type": "string", "maxLength": 255},
 	"project_id": {"type": "string", "pattern": "^[0-9a-zA-Z_-]{0,64}$"}}}`)
 

@@ -16,7 +16,9 @@ import (
 // directory sets a user's password. redeem checks the request's secret; nil refuses all.
 func PasswordResetRoute(o identity.Options, redeem func(secret string) bool) httpapi.Route {
 	return httpapi.Route{Method: http.MethodPut, Path: "/reset-password", Rule: httpapi.Anyone, Body: resetSchema,
-		Audited: true, Handler: func(r *httpapi.Request) (any, error) { return resetPassword(r, o, redeem) }}
+		Audited: true,
+		Doc:     doc("resetPassword", "Set a password with the secret in a data directory", api.PasswordReset{}),
+		Handler: func(r *httpapi.Request) (any, error) { return resetPassword(r, o, redeem) }}
 }
 
 var resetSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {

@@ -17,10 +17,13 @@ var pingQuery = schema.Must(`{"type": "object", "additionalProperties": false,
 func (s *service) pingRoutes() []httpapi.Route {
 	ping := httpapi.ReaderOrAdmin("kilonova:instances:ping")
 	return []httpapi.Route{
-		{Method: http.MethodGet, Path: "/ping", Rule: ping, Query: pingQuery, Handler: s.pingAll},
-		{Method: http.MethodGet, Path: "/instances/{id}/ping", Rule: ping, Query: noQuery, Handler: s.ping},
+		{Method: http.MethodGet, Path: "/ping", Rule: ping, Query: pingQuery, Handler: s.pingAll,
+			Doc: doc("pingInstances", "Ask all guests of the project whether they answer", []api.Liveness{})},
+		{Method: http.MethodGet, Path: "/instances/{id}/ping", Rule: ping, Query: noQuery, Handler: s.ping,
+			Doc: doc("pingInstance", "Ask a guest whether it answers", api.Liveness{})},
 		{Method: http.MethodPut, Path: "/instances/{id}/reset-network", Query: noQuery, Status: http.StatusNoContent,
-			Rule: httpapi.Admin("kilonova:instances:reset_network"), Handler: s.resetNetwork},
+			Rule: httpapi.Admin("kilonova:instances:reset_network"), Handler: s.resetNetwork,
+			Doc: doc("resetNetwork", "Plug the ports of an instance anew", nil)},
 	}
 }
 

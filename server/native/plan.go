@@ -18,7 +18,8 @@ const (
 		"items": {"type": "string", "format": "uuid"}}`
 )
 
-var planSchema = schema.Must(`{"type": "object", "additionalProperties": false,
+var planSchema = schema.Must(`{"title": "PlanRequest",
+	"type": "object", "additionalProperties": false,
 	"required": ["flavor_id"], "properties": {
 	"flavor_id": ` + someText + `, "image_id": ` + someText + `,
 	"zone": {"type": "string"}, "key_name": {"type": "string"}, "auto_network": {"type": "boolean"},

@@ -17,11 +17,14 @@ import (
 func (s *service) providerRuleRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/provider-rules", Rule: httpapi.Admin("kilonova:provider_rules:list"),
-			Query: noQuery, Handler: listProviderRules},
+			Query: noQuery, Handler: listProviderRules,
+			Doc: doc("listProviderRules", "List the provider rules", listOf[api.ProviderRule]("provider_rules"))},
 		{Method: http.MethodPut, Path: "/provider-rules/{name}", Rule: httpapi.Admin("kilonova:provider_rules:put"),
-			Body: providerRuleSchema, Handler: s.putProviderRule},
+			Body: providerRuleSchema, Handler: s.putProviderRule,
+			Doc: doc("putProviderRule", "Create or replace a provider rule", api.ProviderRule{})},
 		{Method: http.MethodDelete, Path: "/provider-rules/{name}", Status: http.StatusNoContent,
-			Rule: httpapi.Admin("kilonova:provider_rules:delete"), Handler: deleteProviderRule},
+			Rule: httpapi.Admin("kilonova:provider_rules:delete"), Handler: deleteProviderRule,
+			Doc: doc("deleteProviderRule", "Remove a provider rule", nil)},
 	}
 }
 

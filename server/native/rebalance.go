@@ -14,14 +14,18 @@ import (
 func (s *service) rebalanceRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/rebalance", Rule: httpapi.Admin("kilonova:rebalance:show"), Query: showQuery,
-			Handler: s.showRebalance},
+			Handler: s.showRebalance,
+			Doc:     doc("getRebalance", "Show the last cycle of the rebalancer", api.Rebalance{})},
 		{Method: http.MethodGet, Path: "/rebalance/plan", Rule: maintenance.RulePlanRebalance, Query: noQuery,
-			Handler: s.planRebalance},
+			Handler: s.planRebalance,
+			Doc:     doc("planRebalance", "Simulate a cycle of the rebalancer", api.Rebalance{})},
 		{Method: http.MethodPut, Path: "/rebalance", Rule: maintenance.RuleRebalance, Query: noQuery,
+			Doc: doc("runRebalance", "Run one cycle of the rebalancer", api.Rebalance{}),
 			Handler: func(r *httpapi.Request) (any, error) {
 				return s.viewRebalance(s.opts.Maintenance.Rebalance(r.Context(), r.Caller))
 			}},
 		{Method: http.MethodPut, Path: "/rebalance/resume", Rule: maintenance.RuleRebalance, Query: noQuery,
+			Doc: doc("resumeRebalance", "Let the zones go on that failed moves have stopped", api.Rebalance{}),
 			Handler: func(r *httpapi.Request) (any, error) {
 				return s.viewRebalance(s.opts.Maintenance.ResumeRebalance(r.Context(), r.Caller))
 			}},

@@ -26,23 +26,31 @@ func RegionServices(f *federation.Federation, secret string) []*httpapi.Service 
 	}
 	const url = `"url": {"type": "string"}`
 	all := newService("/v1/regions", []httpapi.Route{
-		{Method: http.MethodGet, Rule: httpapi.Authenticated("kilonova:regions:list"), Handler: h.list},
+		{Method: http.MethodGet, Rule: httpapi.Authenticated("kilonova:regions:list"), Handler: h.list,
+			Doc: doc("listRegions", "Ask all regions for their status", listOf[api.Region]("regions"))},
 		{Method: put, Path: "/{name}", Rule: admin("kilonova:regions:update"), Handler: h.update,
-			Body: object(`"url"`, url)},
+			Body: object(`"url"`, url),
+			Doc:  doc("setRegionURL", "Set the URL at which users reach a region", api.Region{})},
 		{Method: http.MethodDelete, Path: "/{name}", Rule: admin("kilonova:regions:remove"), Query: forceQuery,
-			Status: http.StatusNoContent, Handler: h.remove}})
+			Status: http.StatusNoContent, Handler: h.remove,
+			Doc: doc("removeRegion", "Take a region out of the federation", nil)}})
 	whole := newService("/v1/federation", []httpapi.Route{
 		{Method: http.MethodGet, Path: "/members", Rule: admin("kilonova:federation:members"),
+			Doc:     doc("listRegionMembers", "List the servers of all regions", listOf[api.Member]("members")),
 			Handler: func(*httpapi.Request) (any, error) { return viewMembers(f.Members()), nil }},
 		{Method: put, Path: "/tokens", Rule: admin("kilonova:federation:create_token"), Handler: h.createToken,
 			Body: object(`"region"`, url+`, "region": {"type": "string"},
-				"ttl_seconds": {"type": "integer", "minimum": 1, "maximum": 31536000}`)},
+				"ttl_seconds": {"type": "integer", "minimum": 1, "maximum": 31536000}`),
+			Doc: doc("createRegionToken", "Create the token with which a region joins", api.RegionToken{})},
 		{Method: put, Path: "/join", Rule: httpapi.Anyone, Handler: h.join, Audited: true,
-			Body: object(`"secret", "token"`, url+`, "secret": {"type": "string"}, "token": {"type": "string"}`)},
+			Body: object(`"secret", "token"`, url+`, "secret": {"type": "string"}, "token": {"type": "string"}`),
+			Doc:  doc("joinRegions", "Make this cluster a region of a federation", api.Region{})},
 		{Method: put, Path: "/follow", Rule: admin("kilonova:federation:follow"), Handler: h.follow,
-			Body: object("", "")},
+			Body: object("", ""),
+			Doc:  doc("followAuthority", "Let a held region take older identities", api.Region{})},
 		{Method: put, Path: "/promote", Rule: admin("kilonova:federation:promote"), Handler: h.promote,
-			Body: object("", "")}})
+			Body: object("", ""),
+			Doc:  doc("promoteRegion", "Make this region the authoritative one", api.Promotion{})}})
 	all.Scopes, whole.Scopes = policy.SystemScope, policy.SystemScope
 	return []*httpapi.Service{all, whole}
 }

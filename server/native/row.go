@@ -47,8 +47,12 @@ func addressesOf(st state.Reader, id structs.InstanceID) (all, floating []string
 
 // instanceRowEvents selects the events that can change the rows of a project's instances; "" is any project.
 func instanceRowEvents(project string) []event.Want {
-	return []event.Want{{Table: "instances", Project: project}, {Table: "ports", Project: project},
-		{Table: "external-devices", Project: project}, hostReachability,
+	return append(addressEvents(project), event.Want{Table: "instances", Project: project}, hostReachability)
+}
+
+// addressEvents selects the events that can change the results of addressesOf in a project; "" is any project.
+func addressEvents(project string) []event.Want {
+	return []event.Want{{Table: "ports", Project: project}, {Table: "external-devices", Project: project},
 		{Table: "floating_ips"}} // administrators can attach those of other projects
 }
 

@@ -16,13 +16,17 @@ func (s *service) secretRoutes() []httpapi.Route {
 	const one = "/secrets/{name}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/secrets", Rule: httpapi.ReaderOrAdmin("kilonova:secrets:list"), Query: noQuery,
-			Handler: listSecrets},
+			Handler: listSecrets,
+			Doc:     doc("listSecrets", "List secrets without their values", listOf[api.Secret]("secrets"))},
 		{Method: http.MethodGet, Path: one, Rule: job.RuleReadSecret, Query: noQuery, Handler: showSecret,
-			Audited: true},
+			Audited: true,
+			Doc:     doc("getSecret", "Show a secret with its value", api.Secret{})},
 		{Method: http.MethodPut, Path: one, Rule: job.RuleWriteSecret, Query: noQuery, Body: secretSchema,
-			Handler: s.putSecret, Audited: true},
+			Handler: s.putSecret, Audited: true,
+			Doc: doc("putSecret", "Create a secret, or give it a new version", api.Secret{})},
 		{Method: http.MethodDelete, Path: one, Rule: job.RuleWriteSecret, Query: noQuery, Status: http.StatusNoContent,
-			Handler: s.deleteSecret, Audited: true},
+			Handler: s.deleteSecret, Audited: true,
+			Doc: doc("deleteSecret", "Delete all versions of a secret", nil)},
 	}
 }
 

@@ -105,8 +105,8 @@ func Services(o Options) []*httpapi.Service {
 		o.Keys = func() (map[string][]byte, error) { return nil, nil }
 	}
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
-	native := newService("/v1", slices.Concat(s.routes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(),
-		usageRoutes(),
+	native := newService("/v1", slices.Concat(s.serverRoutes(), s.hostRoutes(), s.instanceRoutes(), s.cloudRoutes(),
+		s.metricsRoutes(), openAPIRoutes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(), usageRoutes(),
 		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
 		s.repairRoutes(), s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(),
 		s.bucketRoutes(), s.imageFileRoutes(),
@@ -114,109 +114,6 @@ func Services(o Options) []*httpapi.Service {
 		s.importRoutes(), s.exportRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
-}
-
-func (s *service) routes() []httpapi.Route {
-	get := http.MethodGet
-	admin, user := httpapi.Admin, httpapi.ReaderOrAdmin
-	list := []httpapi.Route{
-		{Method: get, Path: "/agent/self", Rule: admin("kilonova:agent:show"), Handler: s.self},
-		{Method: get, Path: "/agent/members", Rule: admin("kilonova:agent:members"), Handler: members},
-		{Method: http.MethodDelete, Path: "/agent/members/{name}", Rule: admin("kilonova:agent:force_leave"),
-			Status: http.StatusNoContent, Handler: forceLeave},
-		{Method: get, Path: "/agent/health", Rule: httpapi.Anyone, Handler: health},
-		{Method: get, Path: "/agent/pprof/{name}", Rule: admin("kilonova:agent:profile"), Query: profileQuery,
-			Handler: agentProfile, Raw: true},
-		{Method: http.MethodPost, Path: "/agent/coverage", Rule: admin("kilonova:agent:coverage"),
-			Handler: takeCoverage},
-		{Method: http.MethodPut, Path: "/agent/join", Rule: admin("kilonova:agent:join"), Body: joinSchema,
-			Handler: join},
-		{Method: get, Path: "/status/leader", Rule: admin("kilonova:status:show"), Handler: leader},
-		{Method: get, Path: "/status/peers", Rule: admin("kilonova:status:show"), Handler: statusPeers},
-		{Method: get, Path: "/operator/raft/peers", Rule: admin("kilonova:operator:raft:show"), Handler: raftPeers},
-		{Method: http.MethodDelete, Path: "/operator/raft/peers/{id}", Rule: admin("kilonova:operator:raft:remove"),
-			Query: forceQuery, Status: http.StatusNoContent, Handler: removePeer},
-		{Method: http.MethodPost, Path: "/operator/raft/transfer-leadership",
-			Rule: admin("kilonova:operator:raft:transfer"), Handler: transferLeadership},
-		{Method: http.MethodPost, Path: "/operator/raft/check", Rule: admin("kilonova:operator:raft:check"),
-			Handler: checkState},
-		{Method: http.MethodPost, Path: "/operator/root-key/rotate", Rule: admin("kilonova:operator:root_key:rotate"),
-			Handler: rotateRootKey},
-		{Method: get, Path: "/operator/lost-objects", Rule: admin("kilonova:operator:lost_objects"),
-			Handler: s.lostObjects},
-		{Method: get, Path: "/operator/snapshot", Rule: admin("kilonova:operator:snapshot:save"),
-			Handler: s.saveSnapshot, Raw: true, Audited: true},
-		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: ruleRestoreState,
-			Query: restoreQuery, Handler: restoreSnapshot, Raw: true},
-
-		{Method: get, Path: "/hosts", Rule: admin("kilonova:hosts:list"), Query: hostsQuery, Handler: listHosts},
-		{Method: get, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:show"), Query: showQuery, Handler: showHost},
-		{Method: http.MethodDelete, Path: "/hosts/{id}", Rule: admin("kilonova:hosts:delete"), Query: forceQuery,
-			Status: http.StatusNoContent, Handler: deleteHost},
-		{Method: http.MethodPut, Path: "/hosts/{id}/fence", Rule: admin("kilonova:hosts:fence"), Body: fenceSchema,
-			Handler: s.fenceHost},
-		{Method: get, Path: "/hosts/{id}/pprof/{name}", Rule: admin("kilonova:hosts:profile"), Query: profileQuery,
-			Handler: hostProfile},
-		{Method: get, Path: "/orphans", Rule: admin("kilonova:orphans:list"), Query: showQuery, Handler: listOrphans},
-		{Method: http.MethodPut, Path: "/hosts/{id}/orphans/{instance}/adopt", Rule: admin("kilonova:orphans:adopt"),
-			Body: adoptSchema, Handler: adoptOrphan},
-		{Method: http.MethodDelete, Path: "/hosts/{id}/orphans/{instance}", Rule: admin("kilonova:orphans:remove"),
-			Status: http.StatusAccepted, Handler: removeOrphan},
-		{Method: get, Path: "/instances", Rule: user("kilonova:instances:list"), Query: instancesQuery,
-			Handler: s.listInstances},
-		{Method: get, Path: "/instances/{id}", Rule: user("kilonova:instances:show"), Query: showQuery,
-			Handler: s.showInstance},
-		{Method: http.MethodPost, Path: "/instances/{id}/consoles", Rule: ruleCreateConsole, Body: consoleSchema,
-			Handler: s.createConsole},
-		{Method: http.MethodDelete, Path: "/instances/{id}/consoles", Rule: ruleRevokeConsole,
-			Status: http.StatusNoContent, Handler: s.revokeConsoles},
-		{Method: http.MethodDelete, Path: "/instances/{id}/consoles/{console}", Rule: ruleRevokeConsole,
-			Status: http.StatusNoContent, Handler: s.revokeConsoles},
-		{Method: get, Path: "/instances/{id}/ssh", Rule: compute.RuleSSH, Query: noQuery, Handler: s.openSSH,
-			Status: http.StatusNoContent, Audited: true},
-		{Method: get, Path: "/instances/{id}/rdp", Rule: admin("kilonova:consoles:rdp"), Handler: s.showRDPConsole},
-		{Method: get, Path: "/operations", Rule: user("kilonova:operations:list"), Query: operationsQuery,
-			Handler: listOperations},
-		{Method: get, Path: "/operations/{id}", Rule: user("kilonova:operations:show"), Query: showQuery,
-			Handler: showOperation},
-		{Method: http.MethodPut, Path: "/operations/{id}/cancel", Rule: admin("kilonova:operations:cancel"),
-			Status: http.StatusNoContent, Handler: cancelOperation},
-		{Method: http.MethodPut, Path: "/plan", Rule: httpapi.MemberOrAdmin("kilonova:instances:plan"),
-			Body: planSchema, Handler: s.plan},
-		{Method: get, Path: "/capacity", Rule: compute.RuleCapacity, Query: capacityQuery, Handler: s.capacity},
-		{Method: get, Path: "/capacity/failover", Rule: compute.RuleFailover, Query: failoverQuery,
-			Handler: s.failover},
-		{Method: get, Path: "/ports/{id}", Rule: admin("kilonova:ports:show"), Handler: showPort},
-		{Method: get, Path: "/volumes", Rule: user("kilonova:volumes:list"), Query: volumesQuery, Handler: listVolumes},
-		{Method: get, Path: "/volumes/{id}", Rule: user("kilonova:volumes:show"), Query: showQuery,
-			Handler: showVolume},
-		{Method: http.MethodPut, Path: "/volumes/{id}/recover", Rule: admin("kilonova:volumes:recover"),
-			Body: recoverSchema, Handler: recoverVolume},
-		{Method: http.MethodPut, Path: "/volumes/{id}/abandon-move", Rule: admin("kilonova:volumes:abandon_move"),
-			Status: http.StatusNoContent, Handler: s.abandonMove},
-		{Method: get, Path: "/volume-stores", Rule: admin("kilonova:volume_stores:list"), Query: showQuery,
-			Handler: listVolumeStores},
-		{Method: get, Path: "/policy/allowed", Rule: policy.Define("kilonova:policy:allowed", policy.Anybody),
-			Query: allowedQuery, Handler: allowedRules},
-		{Method: get, Path: "/problems", Rule: user("kilonova:problems:list"), Query: problemsQuery,
-			Handler: s.listProblems},
-		{Method: get, Path: "/history", Rule: admin("kilonova:history:show"), Query: noQuery,
-			Handler: s.opts.History.show},
-		{Method: get, Path: "/event/stream", Rule: user("kilonova:events:stream"), Query: streamQuery,
-			Handler: s.stream, Raw: true, WatchesToken: true},
-	}
-	if s.opts.Metrics != nil {
-		for _, path := range []string{"/metrics", "/metrics/targets", "/metrics/hosts/{id}"} {
-			list = append(list, httpapi.Route{Method: get, Path: path, Rule: ruleMetrics, Loopback: true,
-				Handler: s.metrics, Raw: true})
-		}
-	}
-	return list
-}
-
-func (s *service) metrics(r *httpapi.Request) (any, error) {
-	s.opts.Metrics.ServeHTTP(r.Writer, r.Request)
-	return httpapi.Written, nil
 }
 
 // worksCutOff selects the requests that operators need during an outage: stale reads, and those about
@@ -231,5 +128,5 @@ func worksCutOff(r *http.Request) bool {
 		return httpapi.WantsStale(r)
 	}
 	return slices.ContainsFunc([]string{"agent/", "status/", "operator/raft/peers", "metrics", "federation/members",
-		"problems"}, under)
+		"problems", "openapi.json"}, under)
 }

@@ -41,7 +41,7 @@ type streamError struct {
 type eventView struct {
 	Table   string `json:"table"`
 	Deleted bool   `json:"deleted"`
-	Entity  any    `json:"entity"`
+	Entity  any    `json:"entity"` // by the table: an Instance, Operation, Host, Job, ...
 }
 
 type claimView struct {

@@ -29,13 +29,18 @@ func usageRoutes() []httpapi.Route {
 	guests, hosts := httpapi.ReaderOrAdmin("kilonova:instances:usage"), httpapi.Admin("kilonova:hosts:usage")
 	return []httpapi.Route{
 		{Method: get, Path: "/instances/{id}/metrics", Rule: guests, Query: onlyParameter(span),
-			Handler: instanceHistory},
+			Handler: instanceHistory,
+			Doc:     doc("getInstanceUsage", "Show the usage of an instance over time", api.UsageHistory{})},
 		{Method: get, Path: "/jobs/{name}/metrics", Rule: guests, Query: onlyParameter(span + "," + projectParameter),
-			Handler: inProject(jobHistory)},
-		{Method: get, Path: "/hosts/{id}/metrics", Rule: hosts, Query: onlyParameter(span), Handler: hostHistory},
+			Handler: inProject(jobHistory),
+			Doc:     doc("getJobUsage", "Show the usage of a job's instances over time", api.UsageHistory{})},
+		{Method: get, Path: "/hosts/{id}/metrics", Rule: hosts, Query: onlyParameter(span), Handler: hostHistory,
+			Doc: doc("getHostUsage", "Show the usage of a host over time", api.UsageHistory{})},
 		{Method: get, Path: "/usage/instances", Rule: guests, Query: onlyParameter(order + "," + filter),
-			Handler: inProject(topInstances)},
-		{Method: get, Path: "/usage/hosts", Rule: hosts, Query: onlyParameter(order), Handler: topHosts},
+			Handler: inProject(topInstances),
+			Doc:     doc("topInstances", "List the busiest instances", api.UsageList{})},
+		{Method: get, Path: "/usage/hosts", Rule: hosts, Query: onlyParameter(order), Handler: topHosts,
+			Doc: doc("topHosts", "List the busiest hosts", api.UsageList{})},
 	}
 }
 

@@ -31,9 +31,9 @@ func WithHostMetrics(core nomadlike.Core, own http.Handler) http.Handler {
 // listTargets answers Prometheus's HTTP service discovery. Hosts that are down stay in it, so that their series up
 // is 0. The label instance would by default be the same address for all.
 func listTargets(core nomadlike.Core, w http.ResponseWriter, r *http.Request) {
-	targets := []any{}
+	targets := []api.MetricsTarget{}
 	for h := range instances.Hosts(core.Stale()) {
-		targets = append(targets, map[string]any{"targets": []string{r.Host}, "labels": map[string]string{
+		targets = append(targets, api.MetricsTarget{Targets: []string{r.Host}, Labels: map[string]string{
 			"__metrics_path__": "/v1/metrics/hosts/" + string(h.ID),
 			"instance":         h.Name, "host": h.Name, "host_id": string(h.ID), "zone": h.Zone}})
 	}

@@ -18,7 +18,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/vpn"
 )
 
-var vpnSchema = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+var vpnSchema = schema.Must(`{"title": "VPNRequest",
+	"type": "object", "additionalProperties": false, "properties": {
 	"network_id": {"type": "string"}, "clients": {"type": "string"}, "key_name": {"type": "string"},
 	"port": {"type": "integer", "minimum": 1, "maximum": 65535}}}`)
 
@@ -27,13 +28,18 @@ func (s *service) vpnRoutes() []httpapi.Route {
 	of := func(r *httpapi.Request) vpn.Service { return vpn.New(r.Core, s.opts.Compute) }
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/vpn", Rule: vpn.RuleShow, Query: noQuery,
+			Doc:     doc("getVPN", "Show the project's VPN", api.VPN{}),
 			Handler: func(r *httpapi.Request) (any, error) { return viewVPN(of(r).Show(r.Context(), r.Caller)) }},
 		{Method: http.MethodPost, Path: "/vpn", Rule: vpn.RuleCreate, Query: noQuery, Body: vpnSchema,
-			Status: http.StatusCreated, Handler: func(r *httpapi.Request) (any, error) { return createVPN(r, of(r)) }},
+			Status:  http.StatusCreated,
+			Doc:     doc("createVPN", "Start the project's VPN", api.VPN{}),
+			Handler: func(r *httpapi.Request) (any, error) { return createVPN(r, of(r)) }},
 		{Method: http.MethodPost, Path: "/vpn/profiles", Rule: authority.RuleIssue, Query: noQuery,
 			Body: schemaOf[api.VPNProfileRequest]("name"), Status: http.StatusCreated,
+			Doc:     doc("createVPNProfile", "Make the profile of a client, with a new key", api.VPNProfile{}),
 			Handler: func(r *httpapi.Request) (any, error) { return createVPNProfile(r, of(r)) }},
 		{Method: http.MethodDelete, Path: "/vpn", Rule: vpn.RuleDelete, Query: noQuery, Status: http.StatusNoContent,
+			Doc:     doc("deleteVPN", "Delete the VPN with its instance and floating IP", nil),
 			Handler: func(r *httpapi.Request) (any, error) { return nil, of(r).Delete(r.Context(), r.Caller) }},
 	}
 }

@@ -64,7 +64,7 @@ func (s *Schema) keysAt(at Microversion) map[string]schemaKey {
 func collectKeys(keys map[string]schemaKey, path string, node map[string]any, required bool) {
 	k := keys[path]
 	k.required = k.required || required
-	if text := describe(node); text != "" && !slices.Contains(k.values, text) {
+	if text := Describe(node); text != "" && !slices.Contains(k.values, text) {
 		k.values = append(k.values, text)
 	}
 	rest := map[string]any{}

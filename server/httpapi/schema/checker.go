@@ -49,6 +49,8 @@ func isCommon(keyword string, s *jsonschema.Schema) (ok bool) {
 	switch keyword {
 	case "type", "enum", "format", "oneOf", "properties", "required", "minLength", "maxLength", "pattern":
 		ok = true
+	case "title", "contentEncoding": // they only describe
+		ok = true
 	case "additionalProperties":
 		_, ok = s.AdditionalProperties.(bool)
 	case "items":

@@ -50,14 +50,14 @@ func (s *Schema) Fields(lo, hi Microversion) (all []Field) {
 	return all
 }
 
-// valueWords are the keywords that describe prints, with their formats.
+// valueWords are the keywords that Describe prints, with their formats.
 var valueWords = [][2]string{{"format", "format `%v`"}, {"minimum", "at least %v"}, {"maximum", "at most %v"},
 	{"exclusiveMinimum", "more than %v"}, {"minLength", "length at least %v"}, {"maxLength", "length at most %v"},
 	{"minItems", "%v or more items"}, {"maxItems", "up to %v items"}, {"minProperties", "%v or more keys"},
 	{"maxProperties", "up to %v keys"}, {"pattern", "pattern `%v`"}}
 
-// describe returns the values that one alternative of a schema accepts, or "" if it names none.
-func describe(node map[string]any) string {
+// Describe returns the values that one alternative of a schema accepts, or "" if it names none.
+func Describe(node map[string]any) string {
 	var words, choices []string
 	for _, v := range asList(node["enum"]) {
 		text, _ := json.Marshal(v) // decoded JSON can always be encoded

@@ -72,6 +72,9 @@ func Must(doc any) *Schema {
 	return &Schema{parsed: sync.OnceValue(func() *document { return parse(doc) })}
 }
 
+// MarshalJSON returns the schema as it was written.
+func (s *Schema) MarshalJSON() ([]byte, error) { return json.Marshal(s.parsed().root) }
+
 // documents has a *document for each text, so that equal schemas are compiled once.
 var documents sync.Map
 

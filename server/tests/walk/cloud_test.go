@@ -21,6 +21,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/apis"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/jobfile"
+	"github.com/kilonova-cloud/kilonova/internal/openapitest"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
@@ -38,6 +39,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/usage"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 	s3api "github.com/kilonova-cloud/kilonova/server/aws/s3/api"
 	"github.com/kilonova-cloud/kilonova/server/backup"
@@ -79,6 +81,8 @@ type cloud struct {
 	handler  http.Handler
 	setup    map[string][]line            // setup.tsv by section
 	vars     map[string]map[string]string // by side and name
+	// described, if set, checks each exchange.
+	described *openapitest.Checker
 }
 
 // newCloud returns a cloud with both sides. overrides is the text of a policy file.
@@ -125,9 +129,10 @@ func newCloud(t *testing.T, overrides string) *cloud {
 			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
 			Problems:    problem.New(c.core, problem.Options{}),
 			Maintenance: maintenance.New(c.core, computing, maintenance.Settings{}),
-			Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				w.WriteHeader(http.StatusOK)
-			})},
+			Metrics: native.WithHostMetrics(c.core, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "text/plain")
+				fmt.Fprintln(w, "up 1")
+			}))},
 		Log: hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off}), Membership: membership{}})
 	rules, err := policy.Parse("policy.yaml", []byte(overrides), config.PolicyRules())
 	require.NoError(t, err)
@@ -165,6 +170,7 @@ func (c *cloud) addMachines() {
 		return &instances.ConsoleEndpoint{Host: hostName, Port: 5900}, nil
 	}
 	c.core.HostCalls = coretest.HostCalls{Uptime: "1 day", Power: func(structs.HostID, string) error { return nil },
+		Usage: func(context.Context, *usage.Query) (*usage.Report, error) { return &usage.Report{}, nil },
 		Manageable: func(*volumes.ManageableRequest) ([]volumes.Manageable, error) {
 			return []volumes.Manageable{{Name: "found", SizeGiB: 1}}, nil
 		}}
@@ -332,6 +338,9 @@ func (c *cloud) send(r request) *httptest.ResponseRecorder {
 		c.handler.ServeHTTP(streamRecorder{a, cancel}, req)
 	} else {
 		c.handler.ServeHTTP(a, req)
+	}
+	if c.described != nil {
+		c.described.Check(req, a.Code, a.Header(), a.Body.Bytes())
 	}
 	return a
 }

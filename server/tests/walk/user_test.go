@@ -46,7 +46,7 @@ func (u *user) seesAll(b rulebook, r *row) bool {
 	case slices.Contains(u.roles, "admin"):
 		return u.scope != "domain"
 	case u.scope == "system":
-		return r.upstream == "keystone"
+		return r.upstream == "keystone" || slices.Contains(r.rules, "metrics") // Prometheus discovers the hosts
 	}
 	// The role service counts only where a rule names it.
 	return slices.Contains(u.roles, "service") && b.allows(r, u, foreign) &&

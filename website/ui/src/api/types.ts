@@ -90,7 +90,7 @@ export interface Backup {
   /** SourceID and SourceName are those of the instance or volume, or the cluster's id and region. */
   source_id: string;
   source_name: string;
-  /** InstanceID and InstanceName repeat them for an instance. */
+  /** InstanceID and InstanceName repeat SourceID and SourceName for an instance. */
   instance_id: string;
   instance_name: string;
   project_id: string;
@@ -920,7 +920,7 @@ export interface Instance {
   locked: boolean;
   /** keep or stop */
   on_partition: string;
-  /** this one and the next two only for administrators */
+  /** like Host and HostStatus only for administrators */
   host_id?: string;
   host?: string;
   host_status?: string;
@@ -937,6 +937,9 @@ export interface Instance {
   deleted_at: Time;
   create_index: number;
   modify_index: number;
+  /** Addresses has the fixed addresses, then the floating ones. Events leave it out, and FloatingIPs too. */
+  addresses?: string[];
+  floating_ips?: string[];
   /** DeviceProperties are the image properties that ChangeImageProperties can set. Lists leave them out. */
   device_properties?: Record<string, string>;
   /** HostDown says that its host is down or forced down, so that its states are only the last known ones. */
@@ -1019,8 +1022,8 @@ export interface RegionFailure {
   reason: string;
 }
 
-/** Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events have
- * only the fields up to UpdatedAt. */
+/** Job is a set of groups of instances that the cluster keeps running, or runs to their end. Events lack
+ * the fields that may be absent. */
 export interface Job {
   name: string;
   project_id: string;
@@ -1035,6 +1038,7 @@ export interface Job {
   user_name?: string;
   /** service or batch */
   type?: string;
+  /** changing, available, degraded, stopped, running or idle */
   status?: string;
   /** how many are in each state, without those of finished runs */
   slots?: Record<string, number>;
@@ -1049,7 +1053,7 @@ export interface Job {
   rollout?: RolloutMark;
   /** Warnings says which of its versions cannot be built, and why. Lists and stale reads have none. */
   warnings?: string[];
-  /** Index is the log index of the answer, for WatchJob. */
+  /** Index is the log index of the answer, after which a blocking read waits for a change. */
   index?: number;
 }
 
@@ -1085,7 +1089,8 @@ export interface JobBalancer {
   reason?: string;
 }
 
-/** Slot is the place of one instance in a group. Events have only the fields up to ExitCode. */
+/** Slot is the place of one instance in a group. Of the fields that may be absent, events have only Run
+ * and ExitCode. */
 export interface Slot {
   name: string;
   project_id: string;
@@ -1215,7 +1220,7 @@ export interface KeptLog {
 
 /** JobPlan says what a submission would do. */
 export interface JobPlan {
-  /** for RunPlannedJob */
+  /** makes a submission fail if the plan has changed */
   check_index: string;
   /** of the state that was planned on */
   index: number;
@@ -1286,7 +1291,7 @@ export interface RolloutSpec {
 /** RegionSpec is the job of one region. */
 export interface RegionSpec {
   name: string;
-  /** as for RunPlannedJob */
+  /** that of the region's JobPlan */
   check_index?: string;
   job: JobSpec;
 }
@@ -1558,6 +1563,12 @@ export interface JoinToken {
   token?: string;
 }
 
+/** MetricsTarget is a host in the HTTP service discovery of Prometheus. */
+export interface MetricsTarget {
+  targets: string[];
+  labels: Record<string, string>;
+}
+
 /** LostObject is an object of S3 whose data no server has. */
 export interface LostObject {
   project_id: string;
@@ -1627,7 +1638,7 @@ export interface Orphan {
   vcpus: number;
   memory_mib: number;
   removing: boolean;
-  /** Unknown is set if the cluster has no instance for the guest. Name and the fields below are then
+  /** Unknown is set if the cluster has no instance for the guest. Its name, owner, flavor and ports are then
    * from the host's record of it, or empty without one. */
   unknown?: boolean;
   project_id?: string;
@@ -1721,7 +1732,7 @@ export interface Plan {
   refusal?: string;
   /** Partial is set if the time ran out. More instances may fit, and remedies may be missing. */
   partial: boolean;
-  /** The other fields are for administrators.
+  /** Hosts, NearestMiss, Best and Remedies are for administrators.
    * those with the most instances first */
   hosts?: HostCount[];
   nearest_miss?: Miss;
@@ -1845,7 +1856,7 @@ export interface ProviderRule {
   remote?: string;
 }
 
-/** Peer is a server in the Raft configuration. The fields after Health are empty if it is unreachable. */
+/** Peer is a server in the Raft configuration. If it is unreachable, the fields about its state are empty. */
 export interface Peer {
   id: string;
   name: string;
@@ -2095,12 +2106,11 @@ export interface RenewRequest {
   secret: string;
 }
 
-/** Usage has the means over some time. A value that was not measured is nil. */
+/** Usage has the means over some time, for disks and networks per second. A value that was not measured is nil. */
 export interface Usage {
   /** 1 is one busy processor */
   cpus_used: number | null;
   memory_used_bytes: number | null;
-  /** this one and the following are per second */
   disk_read_bytes: number | null;
   disk_write_bytes: number | null;
   disk_reads: number | null;
@@ -2145,8 +2155,8 @@ export interface UsageHistory {
   warnings: string[];
 }
 
-/** Volume is a volume of the Block Storage API, and the state of its data. Events have only the fields
- * up to UpdatedAt. */
+/** Volume is a volume of the Block Storage API, and the state of its data. Events lack Type, Health,
+ * Attachments, Layout, Messages and Path. */
 export interface Volume {
   id: string;
   name: string;

@@ -1,4 +1,4 @@
-package command
+package cloud
 
 import (
 	"bytes"
@@ -13,8 +13,8 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 )
 
-// cloudSettings are the credentials and options of one cloud, from clouds.yaml or the environment.
-type cloudSettings struct {
+// settings are the credentials and options of one cloud, from clouds.yaml or the environment.
+type settings struct {
 	origin string            // for messages
 	values map[string]string // by the keys of clouds.yaml, with underscores
 }
@@ -22,8 +22,8 @@ type cloudSettings struct {
 const fromEnvironment = "the environment"
 
 // environmentSettings returns the variables of an openrc file.
-func environmentSettings() (*cloudSettings, error) {
-	c := &cloudSettings{origin: fromEnvironment, values: map[string]string{}}
+func environmentSettings() (*settings, error) {
+	c := &settings{origin: fromEnvironment, values: map[string]string{}}
 	for _, variable := range slices.Sorted(slices.Values(os.Environ())) {
 		name, value, _ := strings.Cut(variable, "=")
 		if key, ok := strings.CutPrefix(name, "OS_"); ok {
@@ -38,7 +38,7 @@ func environmentSettings() (*cloudSettings, error) {
 }
 
 // get returns the first of the settings that is not empty.
-func (c *cloudSettings) get(keys ...string) (value string) {
+func (c *settings) get(keys ...string) (value string) {
 	for _, key := range keys {
 		value = cmp.Or(value, c.values[key])
 	}
@@ -46,18 +46,19 @@ func (c *cloudSettings) get(keys ...string) (value string) {
 }
 
 // spelled returns a key as the user writes it.
-func (c *cloudSettings) spelled(key string) string {
+func (c *settings) spelled(key string) string {
 	return pick(c.origin == fromEnvironment, "$OS_"+strings.ToUpper(key), key)
 }
 
-func (c *cloudSettings) lacks(key string) error {
+func (c *settings) lacks(key string) error {
 	return fmt.Errorf("%s has no %s", c.origin, c.spelled(key))
 }
 
 // domain returns the id or else the name of the domain of "user" or "project".
-func (c *cloudSettings) domain(of string) (id, name string) {
+func (c *settings) domain(of string) (id, name string) {
 	for _, prefix := range []string{of + "_", ""} {
-		if id, name = c.get(prefix+"domain_id"), c.get(prefix+"domain_name"); id != "" || name != "" {
+		id, name = c.get(prefix+"domain_id"), c.get(prefix+"domain_name")
+		if id != "" || name != "" {
 			return id, pick(id == "", name, "")
 		}
 	}
@@ -66,12 +67,12 @@ func (c *cloudSettings) domain(of string) (id, name string) {
 
 // authOptions returns the credentials. A password may still be missing. Where the settings have both
 // an id and a name, the id counts, as in openstackclient.
-func (c *cloudSettings) authOptions() (gophercloud.AuthOptions, error) {
+func (c *settings) authOptions() (gophercloud.AuthOptions, error) {
 	a := gophercloud.AuthOptions{IdentityEndpoint: strings.TrimSpace(c.get("auth_url")), UserID: c.get("user_id"),
 		Scope: c.scope(), AllowReauth: true}
-	if _, err := parseAddress(a.IdentityEndpoint); err != nil && a.IdentityEndpoint != "" {
+	if _, err := ParseAddress(a.IdentityEndpoint); err != nil && a.IdentityEndpoint != "" {
 		return a, fmt.Errorf("%s has the invalid %s %q (want a URL, for example %s/identity/v3)", c.origin,
-			c.spelled("auth_url"), a.IdentityEndpoint, defaultAddress)
+			c.spelled("auth_url"), a.IdentityEndpoint, DefaultAddress)
 	}
 	if a.UserID == "" {
 		a.Username = c.get("username", "user_name")
@@ -96,12 +97,12 @@ func (c *cloudSettings) authOptions() (gophercloud.AuthOptions, error) {
 	case a.UserID == "" && a.Username == "":
 		return a, c.lacks("username")
 	default:
-		a.Password = cmp.Or(c.get("password"), os.Getenv("OS_PASSWORD"))
+		a.Password = c.get("password")
 	}
 	return a, nil
 }
 
-func (c *cloudSettings) scope() *gophercloud.AuthScope {
+func (c *settings) scope() *gophercloud.AuthScope {
 	scope := &gophercloud.AuthScope{}
 	switch id, name := c.get("project_id", "tenant_id"), c.get("project_name", "tenant_name"); {
 	case c.get("trust_id") != "":
@@ -128,11 +129,11 @@ var booleans = map[string]bool{"true": true, "yes": true, "on": true, "1": true,
 	"false": false, "no": false, "off": false, "0": false}
 
 // transport returns a login without credentials: the choice of endpoints and the settings of TLS.
-// Flags come before variables, and those before the file.
-func (c *cloudSettings) transport(g *generalFlags) (*login, error) {
+// Options come before variables, and those before the file.
+func (c *settings) transport(o Options) (*Login, error) {
 	verify, isBoolean := booleans[strings.ToLower(cmp.Or(c.get("verify"), "true"))]
-	verify = (verify || !isBoolean) && !booleans[strings.ToLower(c.get("insecure"))] && !g.insecure
-	caFile := cmp.Or(g.caCert, os.Getenv("OS_CACERT"), c.get("cacert"), pick(isBoolean, "", c.get("verify")))
+	verify = (verify || !isBoolean) && !booleans[strings.ToLower(c.get("insecure"))] && !o.Insecure
+	caFile := cmp.Or(o.CAFile, os.Getenv("OS_CACERT"), c.get("cacert"), pick(isBoolean, "", c.get("verify")))
 	text, _ := json.Marshal(clouds.Clouds{Clouds: map[string]clouds.Cloud{"it": {AuthInfo: &clouds.AuthInfo{},
 		RegionName: c.get("region_name", "regions"), Interface: c.get("endpoint_type", "interface"), Verify: &verify,
 		ClientCertFile: c.get("cert"), ClientKeyFile: c.get("key")}}})
@@ -141,5 +142,14 @@ func (c *cloudSettings) transport(g *generalFlags) (*login, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.origin, err)
 	}
-	return &login{endpoint: endpoint, tls: config, caFile: caFile}, nil
+	return &Login{Endpoint: endpoint, CAFile: caFile, tls: config, options: o}, nil
 }
+
+func pick[T any](first bool, a, b T) T {
+	if first {
+		return a
+	}
+	return b
+}
+
+func commas(words []string) string { return strings.Join(words, ", ") }

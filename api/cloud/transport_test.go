@@ -1,4 +1,4 @@
-package command
+package cloud
 
 import (
 	"io"
@@ -26,8 +26,9 @@ func TestSDKRepeatsARequestAfter429(t *testing.T) {
 		w.WriteHeader(status)
 	}))
 	defer server.Close()
-	_, err := (&generalFlags{address: server.URL}).connect(t.Context(), &login{auth: gophercloud.AuthOptions{
-		UserID: "ann", Password: "wrong"}})
-	require.ErrorAs(t, err, new(refusedLogin))
+	l, err := NewLogin(gophercloud.AuthOptions{UserID: "ann", Password: "wrong"}, Options{Address: server.URL})
+	require.NoError(t, err)
+	_, err = l.Connect(t.Context())
+	require.True(t, IsStatus(err, http.StatusUnauthorized), err)
 	require.EqualValues(t, 2, logins.Load())
 }

@@ -1,4 +1,4 @@
-package command
+package cloud
 
 import (
 	"cmp"
@@ -14,12 +14,13 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/kilonova-cloud/kilonova/command/setup"
 )
 
-// machineClouds is the clouds.yaml of `kilonova init`. Tests change it.
-var machineClouds = setup.Dir + "/clouds.yaml"
+// Names returns those of the clouds in the first clouds.yaml.
+func Names(o Options) ([]string, error) {
+	_, all, err := readClouds(o.cloudsFiles(), "clouds")
+	return slices.Sorted(maps.Keys(all)), err
+}
 
 // configFiles returns the paths at which openstackclient looks for a file such as clouds.yaml, in
 // its order. first are further directories after the current one.
@@ -45,8 +46,8 @@ func configFiles(stem string, first ...string) (files []string) {
 }
 
 // cloudsFiles returns the paths to look for a clouds.yaml at: those of openstackclient, the data
-// directory of an agent on this machine, where a development agent writes one, and machineClouds.
-func cloudsFiles() []string {
+// directory of an agent on this machine, where a development agent writes one, and the machine's file.
+func (o Options) cloudsFiles() []string {
 	if file := os.Getenv("OS_CLIENT_CONFIG_FILE"); file != "" {
 		return []string{file}
 	}
@@ -54,7 +55,7 @@ func cloudsFiles() []string {
 	if runtime.GOOS == "windows" {
 		return files
 	}
-	return append(files, machineClouds)
+	return append(files, o.machineFile())
 }
 
 // readClouds returns the first file that exists, or "", and the clouds under a key of it. They are not
@@ -119,20 +120,21 @@ func members(node yaml.Node, what string) (all map[string]yaml.Node, err error) 
 		return nil, fmt.Errorf("line %d: %s is a single value or a list (want keys with values)", node.Line, what)
 	}
 	var wrong *yaml.TypeError
-	if err = node.Decode(&all); errors.As(err, &wrong) {
+	err = node.Decode(&all)
+	if errors.As(err, &wrong) {
 		err = errors.New(wrong.Errors[0])
 	}
 	return all, err
 }
 
 // readCloud returns the settings of a named cloud, with those of its profile and of secure.yaml.
-func readCloud(name string, files ...string) (*cloudSettings, error) {
+func readCloud(name string, files ...string) (*settings, error) {
 	file, all, err := readClouds(files, "clouds")
 	if err != nil {
 		return nil, err
 	} else if file == "" {
 		return nil, fmt.Errorf("cloud %q not found: there is no %s", name,
-			joined(slices.DeleteFunc(files,
+			commas(slices.DeleteFunc(files,
 				func(f string) bool { return len(files) > 1 && filepath.Ext(f) != ".yaml" })))
 	}
 	secureFiles := append([]string{filepath.Join(filepath.Dir(file), "secure.yaml")}, configFiles("secure")...)
@@ -145,9 +147,9 @@ func readCloud(name string, files ...string) (*cloudSettings, error) {
 	}
 	if all[name].Kind == 0 && secure[name].Kind == 0 {
 		return nil, fmt.Errorf("cloud %q not found in %s (%s)", name, file, pick(len(all) == 0,
-			`it has no clouds under the key "clouds"`, "want one of "+joined(slices.Sorted(maps.Keys(all)))))
+			`it has no clouds under the key "clouds"`, "want one of "+commas(slices.Sorted(maps.Keys(all)))))
 	}
-	c := &cloudSettings{origin: fmt.Sprintf("cloud %q in %s", name, file), values: map[string]string{}}
+	c := &settings{origin: fmt.Sprintf("cloud %q in %s", name, file), values: map[string]string{}}
 	if err := cmp.Or(c.add(secureFile, secure[name]), c.add(file, all[name])); err != nil {
 		return nil, err
 	}
@@ -159,7 +161,7 @@ func readCloud(name string, files ...string) (*cloudSettings, error) {
 }
 
 // add adds the settings that are still missing. Those in auth come before those beside it.
-func (c *cloudSettings) add(file string, cloud yaml.Node) error {
+func (c *settings) add(file string, cloud yaml.Node) error {
 	beside, err1 := members(cloud, "the cloud")
 	auth, err2 := members(beside["auth"], "auth")
 	if err := cmp.Or(err1, err2); err != nil {

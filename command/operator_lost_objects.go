@@ -24,10 +24,9 @@ func init() {
 					return err
 				}
 				return s.print(lost, func(w io.Writer) {
-					rows := [][]string{{"Project", "Bucket", "Key", "Bytes", "Version"}}
+					rows := [][]string{{"Project", "Bucket", "Key", "Bytes"}}
 					for _, o := range lost {
-						size := strconv.FormatInt(o.Size, 10)
-						rows = append(rows, []string{o.ProjectID, o.Bucket, o.Key, size, o.Version})
+						rows = append(rows, []string{o.ProjectID, o.Bucket, o.Key, strconv.FormatInt(o.Size, 10)})
 					}
 					table(w, rows)
 				})

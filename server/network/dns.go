@@ -92,16 +92,14 @@ func checkFloatingName(rd state.Reader, caller policy.Caller, f *networks.Floati
 	return nil
 }
 
-// unknownProject reports whether a project does not exist. The projects of an external Keystone, whose
-// users are not in the state either, cannot be checked.
-func unknownProject(rd state.Reader, caller policy.Caller, p structs.ProjectID) bool {
-	return identities.GetUser(rd, caller.UserID) != nil && identities.GetProject(rd, p) == nil
-}
-
-// CheckZoneProjects returns KindInvalid if a zone names a project that does not exist.
+// CheckZoneProjects returns KindInvalid if a zone names a project that does not exist. The projects of an external
+// Keystone, whose users are not in the state either, cannot be checked.
 func CheckZoneProjects(rd state.Reader, caller policy.Caller, z *networks.DNSZone) error {
+	if identities.GetUser(rd, caller.UserID) == nil {
+		return nil
+	}
 	for _, p := range z.Projects {
-		if p != networks.AllProjects && unknownProject(rd, caller, p) {
+		if p != networks.AllProjects && identities.GetProject(rd, p) == nil {
 			return structs.Errorf(structs.KindInvalid, "unknown project %q (want the id of a project)", p)
 		}
 	}

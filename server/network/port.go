@@ -262,14 +262,11 @@ func checkAddressPairs(p *networks.Port) error {
 		return invalid("AllowedAddressPairExhausted", "The number of allowed address pair exceeds the maximum %d.",
 			maxAddressPairs)
 	}
-	seen := map[networks.AddressPair]bool{}
-	for _, pair := range p.AddressPairs {
-		pair.Text = ""
-		if seen[pair] {
+	for i, pair := range p.AddressPairs {
+		if slices.Contains(p.AddressPairs[:i], pair) {
 			return invalid("DuplicateAddressPairInRequest", "Request contains duplicate address pair: mac_address "+
 				"%s ip_address %s.", pair.MAC, pair.Prefix)
 		}
-		seen[pair] = true
 	}
 	return nil
 }

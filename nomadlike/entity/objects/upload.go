@@ -33,7 +33,6 @@ type Part struct {
 	ETag     string       `codec:"e"`
 	Checksum Checksum     `codec:"c"`
 	Modified structs.Time `codec:"at"`
-	Key      []byte       `codec:"k,omitempty" since:"18"` // that of Piece
 }
 
 // Amount returns what the part counts in quotas. p may be nil.
@@ -44,7 +43,7 @@ func (p *Part) Amount() Amount {
 	return Amount{1, p.Size}
 }
 
-func (p *Part) piece() Piece { return Piece{Blob: p.Blob, Size: p.Size, Key: p.Key} }
+func (p *Part) piece() Piece { return Piece{Blob: p.Blob, Size: p.Size} }
 
 // UploadRef names an upload in a request. A missing one is ErrNoUpload.
 type UploadRef struct {
@@ -170,7 +169,7 @@ var PartPut = fsm.RegisterOnce(550, "object-part-put", func(tx *state.Txn, r *Pa
 // UploadComplete applies a CompleteRequest. It never adds to the usage, so no quota refuses it.
 var UploadComplete = fsm.RegisterOnce(551, "object-upload-complete", completeUpload).Since(fsm.FormatAWS)
 
-func completeUpload(tx *state.Txn, r *CompleteRequest) (none PutResult, err error) {
+func completeUpload(tx *state.Txn, r *CompleteRequest) (none fsm.None, err error) {
 	b, u, err := r.Upload.find(tx)
 	if err != nil || u.ModifyIndex != r.Index {
 		return none, structs.Changedf("The upload has changed.")
@@ -191,14 +190,13 @@ func completeUpload(tx *state.Txn, r *CompleteRequest) (none PutResult, err erro
 	if err := refer(tx, false, o.Pieces...); err != nil {
 		return none, err
 	}
-	current := GetObject(tx, b, o.Key)
-	if err := r.If.Check(current); err != nil {
+	more, err := replace(tx, b, o, r.If)
+	if err != nil {
 		return none, err
 	}
-	more := addVersion(tx, b, o, current)
 	refund(tx, b.ProjectID, Amount{}.Minus(more))
 	removeUpload(tx, b, u)
-	return PutResult{o.VersionID}, nil
+	return none, nil
 }
 
 // UploadAbort removes an upload with its parts.

@@ -39,11 +39,14 @@ type addressChange func(context.Context, policy.Caller, structs.AddressGroupID,
 // action returns the route PUT /address-groups/{id}/NAME.
 func (k addressGroups) action(name string, change addressChange) []httpapi.Route {
 	handler := func(r *httpapi.Request) (any, error) {
-		value, err := decodeArgument(r, "addresses")
+		key, value, err := decodeBody(r)
 		if err != nil {
 			return nil, err
 		}
-		prefixes, err := list(cidrOrAddress)(value)
+		if key != "addresses" {
+			return nil, httpapi.BadRequest("Unable to find 'addresses' in request body")
+		}
+		prefixes, err := list(cidr)(value)
 		if err != nil {
 			return nil, httpapi.BadRequest("Invalid input for addresses. Reason: %s.", err)
 		}

@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -95,9 +96,9 @@ func ipVersion(raw any) (int, error) {
 
 func serviceType(raw any) (string, error) {
 	s, err := text(255)(raw)
-	if err != nil || s == "" {
+	if err != nil || !strings.HasPrefix(s, networks.OwnerCompute) && !strings.HasPrefix(s, "network:") {
 		return "", typed("InvalidSubnetServiceType", "Subnet service type %s does not correspond to a valid device "+
-			"owner (want, for example, compute:nova).", raw)
+			"owner (want compute:ZONE or network:NAME).", raw)
 	}
 	return s, nil
 }

@@ -29,11 +29,11 @@ func (k *resource[ID, T, S]) tagRoutes() []httpapi.Route {
 
 // tagsIn decodes the tags in a body.
 func tagsIn(r *httpapi.Request) ([]string, error) {
-	value, err := decodeArgument(r, "tags")
+	key, value, err := decodeBody(r)
 	if err != nil {
 		return nil, err
 	}
-	if value == nil {
+	if key != "tags" || value == nil {
 		return nil, httpapi.BadRequest("Invalid tags body (want {\"tags\": [...]})")
 	}
 	tags, err := list(text(1 << 20))(value)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
-	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
@@ -78,8 +77,11 @@ func text(max int) decoder[string] {
 }
 
 func boolean(raw any) (bool, error) {
-	if on, ok := oslo.ParseBool(fmt.Sprint(raw)); ok {
-		return on, nil
+	switch strings.ToLower(fmt.Sprint(raw)) {
+	case "true", "1":
+		return true, nil
+	case "false", "0":
+		return false, nil
 	}
 	return false, typed("InvalidInput", "Invalid input for operation: '%s' cannot be converted to boolean. Use true or "+
 		"false.", raw)

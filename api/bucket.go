@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 )
 
 // Bucket is a bucket of the object storage.
@@ -20,10 +21,17 @@ type BucketObject struct {
 	Key        string `json:"key"`
 	Size       int64  `json:"size"` // in bytes
 	ModifiedAt Time   `json:"modified_at"`
+	// Version is empty in a bucket without versioning.
+	Version      string `json:"version,omitempty"`
+	Superseded   bool   `json:"superseded,omitempty"`    // the key has a later version
+	DeleteMarker bool   `json:"delete_marker,omitempty"` // it has no data, and hides the earlier versions
 }
 
 // BucketPage has objects whose keys begin with a prefix, in the order of the keys.
 type BucketPage struct {
+	Versioning    string `json:"versioning,omitempty"`     // Enabled or Suspended, if the bucket has versions
+	VersionMarker string `json:"version_marker,omitempty"` // goes with Marker in a list of versions
+
 	Objects []BucketObject `json:"objects"`
 	Folders []string       `json:"folders"`          // each stands for the keys that are equal up to the next slash
 	Marker  string         `json:"marker,omitempty"` // of the next page, if there is one
@@ -46,15 +54,33 @@ func (c *Client) DeleteBucket(ctx context.Context, name string) error {
 	return c.Call(ctx, http.MethodDelete, bucketPath(name), nil, nil)
 }
 
-// Objects returns a page of the objects and folders below a prefix. marker is that of the last page, or "".
-func (c *Client) Objects(ctx context.Context, bucket, prefix, marker string) (page BucketPage, err error) {
-	err = c.get(ctx, bucketPath(bucket)+"/objects", url.Values{"prefix": {prefix}, "marker": {marker}}, &page)
+// ObjectFilter selects a page of a bucket. The markers are those of the last page.
+type ObjectFilter struct {
+	Prefix, Marker string
+	Versions       bool // also earlier versions and delete markers
+	VersionMarker  string
+}
+
+// Objects returns a page of the objects and folders of a bucket.
+func (c *Client) Objects(ctx context.Context, bucket string, f ObjectFilter) (page BucketPage, err error) {
+	query := url.Values{"prefix": {f.Prefix}, "marker": {f.Marker}, "versions": {strconv.FormatBool(f.Versions)}}
+	if f.VersionMarker != "" {
+		query.Set("version_marker", f.VersionMarker)
+	}
+	err = c.get(ctx, bucketPath(bucket)+"/objects", query, &page)
 	return page, err
 }
 
-// OpenObject returns the data of an object. The caller closes it.
-func (c *Client) OpenObject(ctx context.Context, bucket, key string) (io.ReadCloser, error) {
-	response, err := c.do(ctx, http.MethodGet, bucketPath(bucket)+"/object", url.Values{"key": {key}}, nil)
+func objectQuery(key, version string) url.Values {
+	if version == "" {
+		return url.Values{"key": {key}}
+	}
+	return url.Values{"key": {key}, "version": {version}}
+}
+
+// OpenObject returns the data of a version of an object; "" is the newest. The caller closes it.
+func (c *Client) OpenObject(ctx context.Context, bucket, key, version string) (io.ReadCloser, error) {
+	response, err := c.do(ctx, http.MethodGet, bucketPath(bucket)+"/object", objectQuery(key, version), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +103,8 @@ func (c *Client) PutObject(ctx context.Context, bucket, key string, data io.Read
 	return c.withHeader(header).upload(ctx, bucketPath(bucket)+"/object", url.Values{"key": {key}}, data, size)
 }
 
-// DeleteObject deletes an object. It is no error if there is none.
-func (c *Client) DeleteObject(ctx context.Context, bucket, key string) error {
-	return c.Call(ctx, http.MethodDelete, bucketPath(bucket)+"/object?key="+url.QueryEscape(key), nil, nil)
+// DeleteObject deletes a version of an object for good. With "" it deletes the object, which in a bucket with
+// versioning only adds a delete marker. It is no error if there is no such object.
+func (c *Client) DeleteObject(ctx context.Context, bucket, key, version string) error {
+	return c.Call(ctx, http.MethodDelete, bucketPath(bucket)+"/object?"+objectQuery(key, version).Encode(), nil, nil)
 }

@@ -8,6 +8,8 @@ type LostObject struct {
 	Bucket    string `json:"bucket"`
 	Key       string `json:"key"`
 	Size      int64  `json:"size"` // in bytes
+	// Version is empty in a bucket without versioning.
+	Version string `json:"version,omitempty"`
 }
 
 // LostObjects returns the objects whose data is lost, by bucket and key.

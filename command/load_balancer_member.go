@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 )
@@ -82,8 +83,14 @@ func (q *request) findMember(ctx context.Context, asked, network string, ipv4 bo
 	if err != nil {
 		return found, err
 	}
+	// A port sorts its addresses as text. The instance begins with the one that its guest gets by DHCP.
+	listed := addressesOf(server.Addresses, "fixed")
+	position := func(ip ports.IP) int {
+		return slices.IndexFunc(listed, func(entry string) bool { return strings.HasSuffix(entry, "="+ip.IPAddress) })
+	}
 	best := 0
 	for _, p := range own {
+		slices.SortStableFunc(p.FixedIPs, func(a, b ports.IP) int { return position(a) - position(b) })
 		for _, ip := range p.FixedIPs {
 			address, _ := netip.ParseAddr(ip.IPAddress) // the API has checked it
 			if fit := 1 + pick(p.NetworkID == network, 1, 0) + pick(address.Is4() == ipv4, 2, 0); fit > best {

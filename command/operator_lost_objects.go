@@ -24,9 +24,10 @@ func init() {
 					return err
 				}
 				return s.print(lost, func(w io.Writer) {
-					rows := [][]string{{"Project", "Bucket", "Key", "Bytes"}}
+					rows := [][]string{{"Project", "Bucket", "Key", "Bytes", "Version"}}
 					for _, o := range lost {
-						rows = append(rows, []string{o.ProjectID, o.Bucket, o.Key, strconv.FormatInt(o.Size, 10)})
+						size := strconv.FormatInt(o.Size, 10)
+						rows = append(rows, []string{o.ProjectID, o.Bucket, o.Key, size, o.Version})
 					}
 					table(w, rows)
 				})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -70,6 +71,19 @@ func TestAWSGuests(t *testing.T) {
 	db.refuse("ping -c 3 -W 1 " + outside)
 	route(private, "--nat-gateway-id "+w.aws("ec2 create-nat-gateway --subnet-id %s --allocation-id %s "+
 		"--query NatGateway.NatGatewayId", public, allocate()[0]))
+	db.run("ping -c 1 -W 2 " + outside)
+
+	// While the network ACL lacks an entry, nothing reaches the guests, and they reach neither each other nor outside.
+	entry := "--rule-number 100 --ingress --network-acl-id acl" + strings.TrimPrefix(vpc, "vpc")
+	w.aws("ec2 authorize-security-group-ingress --group-id %s --protocol icmp --port -1 --cidr 0.0.0.0/0", group)
+	in.run("ping -c 1 -W 2 10.7.2.20")
+	in.run(`(trap '' HUP; while ping -c 3 -W 2 10.7.2.20 || ping -c 3 -W 2 ` + outside + `; do :; done; ` +
+		`echo cut-off >/dev/console) </dev/null >/dev/null 2>&1 &`)
+	w.aws("ec2 delete-network-acl-entry %s", entry)
+	waitConsole(s, "web", time.Minute, "web is cut off", func(c string) bool { return strings.Contains(c, "cut-off") })
+	_, err := in.try("true")
+	require.Error(t, err)
+	w.aws("ec2 create-network-acl-entry %s --protocol -1 --rule-action allow --cidr-block 0.0.0.0/0", entry)
 	db.run("ping -c 1 -W 2 " + outside)
 
 	w.aws("ec2 terminate-instances --instance-ids %s",

@@ -12,6 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// useMirror has OpenTofu take its provider from build/aws.
+func (w *awsTools) useMirror() {
+	w.write(".tofurc", fmt.Appendf(nil, "provider_installation {\nfilesystem_mirror { path = %q }\n}",
+		filepath.Join(w.prefix, "plugins")))
+	mirrored, _ := filepath.Glob(filepath.Join(w.prefix, "plugins", "*", "hashicorp", "aws"))
+	require.Len(w.t, mirrored, 1)
+	source, _ := filepath.Rel(filepath.Join(w.prefix, "plugins"), mirrored[0])
+	w.write("main_override.tf",
+		fmt.Appendf(nil, "terraform {\nrequired_providers {\naws = { source = %q }\n}\n}", source))
+	w.env = append(w.env, "CHECKPOINT_DISABLE=1", "TF_INPUT=0", "TF_CLI_ARGS=-no-color")
+}
+
 // TestAWSTerraform applies the example with its state in a bucket, plans no change, and destroys everything.
 func TestAWSTerraform(t *testing.T) {
 	overBothSchemes(t, func(t *testing.T, w *awsTools, s *stock) {
@@ -19,15 +31,9 @@ func TestAWSTerraform(t *testing.T) {
 		example, err := os.ReadFile("../examples/aws/main.tf")
 		require.NoError(t, err)
 		w.write("main.tf", example)
-		w.write(".tofurc", fmt.Appendf(nil, "provider_installation {\nfilesystem_mirror { path = %q }\n}",
-			filepath.Join(w.prefix, "plugins")))
-		mirrored, _ := filepath.Glob(filepath.Join(w.prefix, "plugins", "*", "hashicorp", "aws"))
-		require.Len(t, mirrored, 1)
-		source, _ := filepath.Rel(filepath.Join(w.prefix, "plugins"), mirrored[0])
-		w.write("main_override.tf", fmt.Appendf(nil, "terraform {\nrequired_providers {\naws = { source = %q }\n}\n}", source))
+		w.useMirror()
 		w.run("/usr/bin/ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key")
-		w.env = append(w.env, "CHECKPOINT_DISABLE=1", "TF_INPUT=0", "TF_CLI_ARGS=-no-color", "TF_VAR_image=disk",
-			"TF_VAR_public_key="+w.run("/bin/cat", "key.pub"))
+		w.env = append(w.env, "TF_VAR_image=disk", "TF_VAR_public_key="+w.run("/bin/cat", "key.pub"))
 		w.write("disk", make([]byte, 1<<20))
 		s.run("image", "create", "--file", filepath.Join(w.dir, "disk"), "disk")
 		w.aws("s3 mb s3://state")

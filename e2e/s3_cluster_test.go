@@ -84,8 +84,11 @@ type objectFleet struct {
 
 func newObjectFleet(t *testing.T, reserveMiB int, each func(*agent)) objectFleet {
 	t.Parallel()
-	f := objectFleet{fleet: fleetSpec{lease: leaseTTL, each: each,
-		server: fmt.Sprintf("%ss3 {\n enabled = true\n reserve_mib = %d\n}\n", steadyLeader, reserveMiB)}.start(t)}
+	return startObjectFleet(t, fmt.Sprintf("s3 {\n enabled = true\n reserve_mib = %d\n}\n", reserveMiB), each)
+}
+
+func startObjectFleet(t *testing.T, settings string, each func(*agent)) objectFleet {
+	f := objectFleet{fleet: fleetSpec{lease: leaseTTL, each: each, server: steadyLeader + settings}.start(t)}
 	f.key = s3KeyOf(t, f.operate(f.servers[0], "aws credentials -env"))
 	eventually(t, time.Minute, "a bucket", func() error { return f.put(f.servers[0], "", nil) })
 	return f

@@ -149,10 +149,10 @@ func TestObjects(t *testing.T) {
 	}
 	require.NoError(t, put("first"))
 	require.True(t, api.IsStatus(put(""), http.StatusPreconditionFailed))
-	require.Equal(t, key, must(c.Objects(ctx, "files", "a/../", "")).Objects[0].Key)
-	data := must(c.OpenObject(ctx, "files", key))
+	require.Equal(t, key, must(c.Objects(ctx, "files", api.ObjectFilter{Prefix: "a/../"})).Objects[0].Key)
+	data := must(c.OpenObject(ctx, "files", key, ""))
 	defer data.Close()
 	require.Equal(t, "first", string(must(io.ReadAll(data))))
-	require.NoError(t, c.DeleteObject(ctx, "files", key))
+	require.NoError(t, c.DeleteObject(ctx, "files", key, ""))
 	require.NoError(t, c.DeleteBucket(ctx, "files"))
 }

@@ -46,7 +46,7 @@ func (d *Driver) Capabilities(ctx context.Context) (*driver.Capabilities, error)
 // Create implements driver.Driver.
 func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
 	return d.askStatus(ctx, "Create", spec.InstanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
-		return c.Create(ctx, spec)
+		return c.Create(ctx, withSingleKeys(spec))
 	})
 }
 
@@ -70,14 +70,14 @@ func (d *Driver) Inspect(ctx context.Context, instanceID string) (*driver.Instan
 // Recover implements driver.Driver.
 func (d *Driver) Recover(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
 	return d.askStatus(ctx, "Recover", spec.InstanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
-		return c.Recover(ctx, spec)
+		return c.Recover(ctx, withSingleKeys(spec))
 	})
 }
 
 // Rebuild implements driver.Driver.
 func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (*driver.InstanceStatus, error) {
 	return d.askStatus(ctx, "Rebuild", spec.InstanceID, func(c *driver.Client) (*driver.InstanceStatus, error) {
-		return c.Rebuild(ctx, spec)
+		return c.Rebuild(ctx, withSingleKeys(spec))
 	})
 }
 
@@ -103,7 +103,7 @@ func (d *Driver) Redefine(ctx context.Context, spec *driver.InstanceSpec) error 
 
 // Rescue implements driver.Driver.
 func (d *Driver) Rescue(ctx context.Context, spec *driver.InstanceSpec) error {
-	return d.act(ctx, func(c *driver.Client) error { return c.Rescue(ctx, spec) })
+	return d.act(ctx, func(c *driver.Client) error { return c.Rescue(ctx, withSingleKeys(spec)) })
 }
 
 // Unrescue implements driver.Driver.

@@ -251,7 +251,8 @@ func (a *agent) networkServices() (compute.Services, *network.Service) {
 	if a.neutron != nil {
 		return compute.NeutronNetworks(a.server, a.neutron, compute.Services{}), nil
 	}
-	own := network.New(a.server, network.Options{MTU: a.config.Server.Network.MTU})
+	block := &a.config.Server.Network
+	own := network.New(a.server, network.Options{MTU: block.MTU, VLANs: block.VLANs})
 	return compute.ClusterNetworks(a.server, own, compute.Services{}), own
 }
 

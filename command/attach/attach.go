@@ -98,6 +98,8 @@ func (s *Session) dial(ctx context.Context, address string) (*websocket.Conn, er
 	case err == nil:
 		ws.SetReadLimit(1 << 20)
 		return ws, nil
+	case response != nil && response.StatusCode == http.StatusForbidden && response.ContentLength == 0:
+		return nil, fmt.Errorf("open the console: %s: its URL is invalid, expired or revoked", response.Status)
 	case response != nil && response.Body != nil:
 		text, _ := io.ReadAll(response.Body)
 		return nil, fmt.Errorf("open the console: %s: %s", response.Status, strings.TrimSpace(string(text)))

@@ -34,6 +34,7 @@ type Driver struct {
 	lease        driver.LeaseTimer
 	observer     Observer
 	consoles     consoleServer
+	screens      consoleServer
 
 	// mu guards everything below. It is never held while the driver waits for anything but the
 	// journal's write.
@@ -116,6 +117,7 @@ func (d *Driver) Configure(_ context.Context, c *driver.Configuration) error {
 func (d *Driver) Close() error {
 	d.lease.Close()
 	d.consoles.close()
+	d.screens.close()
 	d.events.Close()
 	d.fingerprints.Close()
 	d.mu.Lock()

@@ -198,7 +198,7 @@ func TestRescue(t *testing.T) {
 	require.NoError(t, d.TriggerCrashDump(ctx, op("g", "t")))
 	require.NoError(t, d.SetAdminPassword(ctx, &driver.PasswordRequest{InstanceRef: *op("g", "p"), Password: "x"}))
 	require.ErrorIs(t, d.SetAdminPassword(ctx, &driver.PasswordRequest{InstanceRef: *op("g", "p")}), driver.ErrInvalid)
-	e, err := d.ConsoleEndpoint(ctx, &driver.ConsoleEndpointRequest{InstanceID: "g", Kind: driver.ConsoleVNC})
+	e, err := d.ConsoleEndpoint(ctx, &driver.ConsoleEndpointRequest{InstanceID: "g", Kind: driver.ConsoleSerial})
 	require.NoError(t, err)
 	viewer, err := net.Dial("tcp", net.JoinHostPort(e.Host, strconv.Itoa(e.Port)))
 	require.NoError(t, err)

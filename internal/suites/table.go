@@ -133,6 +133,13 @@ var table = []suite{
 		steps: []step{{name: "e2e", command: e2e, tests: "^TestRegion[A-Z]"}},
 	},
 	{
+		name: "tempest", estimate: 8 * time.Minute,
+		own:   "e2e/tempest scripts/deps/tempest",
+		setup: []string{build, "scripts/deps/install tempest"},
+		steps: []step{{name: "api", tests: "^Test", command: "KILONOVA_BIN=$PWD/bin/kilonova go test ./e2e/tempest " +
+			"-tags e2e -vet=off -count=1 -parallel 3 -timeout 1h"}},
+	},
+	{
 		name: "wine", estimate: 8 * time.Minute,
 		own:   "*_windows.go *_windows_test.go drivers/hyperv/local",
 		setup: []string{build, "scripts/deps/install long"},

@@ -47,8 +47,10 @@ const (
 	FormatOwners Format = 16
 	// FormatLocality lets the data of volumes follow their guests, and adds the extra spec for lending.
 	FormatLocality Format = 17
+	// FormatVersions adds versions and encryption of objects, entries of network ACLs, and more of Neutron's checks.
+	FormatVersions Format = 18
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatLocality
+	FormatCurrent = FormatVersions
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

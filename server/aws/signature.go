@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"net/http"
+	"net/mail"
 	"net/url"
 	"slices"
 	"strconv"
@@ -69,6 +70,19 @@ func malformed(format string, args ...any) error {
 	return Errorf(http.StatusBadRequest, Malformed, format, args...)
 }
 
+// claimOf is awssign.ClaimOf for AWS's own APIs, which take the time from Date if X-Amz-Date is missing.
+func claimOf(req awssign.Request) (awssign.Claim, error) {
+	if req.Headers.Get("X-Amz-Date") == "" && !req.Params.Has("X-Amz-Date") {
+		date := req.Headers.Get("Date")
+		if at, err := mail.ParseDate(date); err == nil {
+			date = at.UTC().Format("20060102T150405Z")
+		}
+		req.Headers = req.Headers.Clone()
+		req.Headers.Set("X-Amz-Date", date)
+	}
+	return awssign.ClaimOf(req)
+}
+
 // V4 reads a signature of version 4. It returns nil if the request has none.
 func V4(r *http.Request, query url.Values, bodyHash string) (*Signature, error) {
 	if !strings.HasPrefix(r.Header.Get("Authorization"), "AWS4") && !query.Has("X-Amz-Algorithm") {
@@ -76,10 +90,10 @@ func V4(r *http.Request, query url.Values, bodyHash string) (*Signature, error) 
 	}
 	req := awssign.Request{Verb: r.Method, Params: query, Headers: r.Header.Clone(), BodyHash: bodyHash}
 	req.Headers["Host"], req.Headers["Transfer-Encoding"] = []string{r.Host}, r.TransferEncoding
-	claim, err := awssign.ClaimOf(req)
+	claim, err := claimOf(req)
 	if err != nil {
 		return nil, malformed("Invalid signature (want %s with Credential=KEY/DAY/REGION/SERVICE/aws4_request, and "+
-			"X-Amz-Date of the same day).", awssign.Algorithm)
+			"X-Amz-Date or Date of the same day).", awssign.Algorithm)
 	}
 	if req.Headers.Get("X-Amz-Security-Token") != "" || query.Get("X-Amz-Security-Token") != "" {
 		return nil, Errorf(http.StatusForbidden, UnknownKey, "There are no session tokens. Unset AWS_SESSION_TOKEN.")

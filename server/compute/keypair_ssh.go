@@ -21,26 +21,35 @@ func keyLines(public string) (lines []string) {
 	return lines
 }
 
-// bareSSHKey returns the key without a byte order mark and comment lines, because guests write it
-// into one line of authorized_keys. Other text is returned as it is.
+// bareSSHKey returns the keys without a byte order mark, comments and empty lines, because guests
+// take each line for a key. A text that has none of these is returned as it is.
 func bareSSHKey(public string) string {
-	if lines := keyLines(public); len(lines) == 1 && lines[0] != strings.Trim(public, " \t\r\n") {
-		return lines[0]
+	lines := keyLines(public)
+	count := strings.Count(strings.Trim(public, " \t\r\n"), "\n") + 1
+	if len(lines) == count && !strings.HasPrefix(public, "\ufeff") {
+		return public
 	}
-	return public
+	return strings.Join(lines, "\n")
 }
 
-// sshFingerprint returns the MD5 of a key in the format of OpenSSH. An error has Nova's sentence,
-// and then the cause. It repeats nothing of the text, which may be a private key.
+// sshFingerprint returns the MD5 of the first of the keys, which have the format of OpenSSH and a line
+// each. An error has Nova's sentence, and then the cause. It repeats nothing of the text, which may be
+// a private key.
 func sshFingerprint(public string) (string, error) {
 	lines := keyLines(public)
-	if _, bad := control(strings.Join(lines, ""), "\t"); len(lines) == 1 && !bad {
-		if blob := keyBlob(lines[0]); blob != nil {
-			sum := md5.Sum(blob)
-			return colons(sum[:]), nil
-		}
+	bad := slices.IndexFunc(lines, func(line string) bool {
+		_, hasControl := control(line, "\t")
+		return hasControl || keyBlob(line) == nil
+	})
+	const failed = "failed to generate fingerprint: "
+	switch {
+	case len(lines) == 0 || bad == 0:
+		return "", invalidKeypair(failed + sshKeyProblem(lines))
+	case bad > 0:
+		return "", invalidKeypair(fmt.Sprintf(failed+"key %d: %s", bad+1, sshKeyProblem(lines[bad:])))
 	}
-	return "", invalidKeypair("failed to generate fingerprint: " + sshKeyProblem(lines))
+	sum := md5.Sum(keyBlob(lines[0]))
+	return colons(sum[:]), nil
 }
 
 // keyBlob returns the binary key of a line "TYPE BASE64 [COMMENT]", or nil.
@@ -59,7 +68,7 @@ func keyBlob(line string) []byte {
 	return blob
 }
 
-// sshKeyProblem says why the lines are not one public key.
+// sshKeyProblem says why the lines do not begin with a public key.
 func sshKeyProblem(lines []string) string {
 	text := strings.Join(lines, "\n")
 	c, hasControl := control(text, "\t\n")
@@ -80,8 +89,8 @@ func sshKeyProblem(lines []string) string {
 		return "the text is in UTF-16; save it as UTF-8"
 	case hasControl:
 		return fmt.Sprintf("it has the control character %U", c)
-	case len(lines) > 1 && slices.ContainsFunc(lines[1:], func(l string) bool { return keyBlob(l) != nil }):
-		return "the text has several keys or other lines; give one key only"
+	case len(lines) > 1 && keyBlob(lines[1]) != nil:
+		return sshKeyProblem(lines[:1])
 	case len(lines) > 1:
 		return "the key has line breaks; give it in one line"
 	case strings.HasPrefix(text, "ssh-dss"):

@@ -13,9 +13,12 @@ func TestFormsOfPublicKeys(t *testing.T) {
 	t.Parallel()
 	const data = "AAAAC3NzaC1lZDI1NTE5AAAAIA8FIhjWOnf5yb7BmAM+dDsv3e8r7LXhRRcVWKUOqGcd"
 	const key = "ssh-ed25519 " + data + " me"
+	const second = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIB8FIhjWOnf5yb7BmAM+dDsv3e8r7LXhRRcVWKUOqGcd"
+	const both = key + "\n" + second
 	want, err := fingerprint(keypairSSH, key)
 	require.NoError(t, err)
 	for text, stored := range map[string]string{key + "\r\n": key + "\r\n", "\ufeff" + key + "\r\n": key,
+		both + "\n": both + "\n", key + "\n\n# yours\n" + second: both,
 		"# mine\r\n\r\n" + key + "\r\n# end": key} {
 		require.Equal(t, stored, bareSSHKey(text))
 		have, err := fingerprint(keypairSSH, stored)
@@ -24,7 +27,8 @@ func TestFormsOfPublicKeys(t *testing.T) {
 	}
 	for _, c := range [][2]string{
 		{" \n# nothing\n", "is empty"},
-		{key + "\n" + key, "one key only"},
+		{key + "\n" + key[:40] + "\n" + key, "key 2: the data of the key is incomplete"},
+		{key + "\n-----BEGIN OPENSSH PRIVATE KEY-----\n" + data, "key 2: this is a private key"},
 		{key[:40] + "\n" + key[40:], "line breaks"},
 		{key[:40], "incomplete"},
 		{"ssh-rsa " + data, "not of the type"},

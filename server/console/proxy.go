@@ -20,6 +20,12 @@ func Proxy(servers []*url.URL, transport http.RoundTripper, logger hclog.Logger)
 		Rewrite:   func(r *httputil.ProxyRequest) { r.SetXForwarded() },
 		Transport: &failover{servers: servers, transport: transport, logger: logger},
 		ErrorLog:  logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+		ModifyResponse: func(response *http.Response) error {
+			if response.StatusCode == http.StatusForbidden { // see refuseWebSocket
+				response.Header.Set("Connection", "close")
+			}
+			return nil
+		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) {
 			http.Error(w, "No server can be reached.", http.StatusBadGateway)
 		},

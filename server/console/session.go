@@ -45,7 +45,7 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 	}
 	if err != nil {
 		h.Logger.Debug("console refused", "remote", r.RemoteAddr, "error", err)
-		refuse(w, err)
+		refuseWebSocket(w, err)
 		return
 	}
 	logger := h.Logger.With("instance", t.InstanceID, "kind", kind, "user", t.UserID, "remote", r.RemoteAddr)
@@ -90,6 +90,17 @@ func (h *handler) serveWebSocket(w http.ResponseWriter, r *http.Request, kind st
 	_ = guest.Close() // first, because a viewer can delay its close frame
 	logger.Info("console closed", "reason", reason)
 	_ = ws.Close(websocket.StatusNormalClosure, string(reason))
+}
+
+// refuseWebSocket ends the connection. A bad token gets no body: Nova's proxy only closes the
+// connection, and some of its clients would read the text as a frame.
+func refuseWebSocket(w http.ResponseWriter, err error) {
+	w.Header().Set("Connection", "close")
+	if structs.IsKind(err, structs.KindUnauthorized) {
+		w.WriteHeader(http.StatusForbidden)
+		return
+	}
+	refuse(w, err)
 }
 
 // relay copies in both directions, and calls end when one of them stops.

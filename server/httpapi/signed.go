@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -24,6 +25,8 @@ type Opened struct {
 	// the request is anonymous, and the route's rule decides about a caller without a token.
 	Verify func() (*Token, error)
 	Value  any // for the handler
+	// Header is added to the answer, also if Open or Verify fails.
+	Header http.Header
 }
 
 type signedService struct {
@@ -70,7 +73,9 @@ func SignedFirst(services []*Service, api, others http.Handler) http.Handler {
 }
 
 func (c *call) serveSigned(routes map[string]*Route) (err error) {
-	if c.opened, err = c.service.Signed.Open(c.r); err != nil {
+	c.opened, err = c.service.Signed.Open(c.r)
+	maps.Copy(c.w.Header(), c.opened.Header)
+	if err != nil {
 		return err
 	}
 	route := routes[c.opened.Action]

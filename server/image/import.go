@@ -52,8 +52,11 @@ func (s *Service) Import(ctx context.Context, caller policy.Caller, id structs.I
 		return err
 	}
 	stores, err := s.importStores(&spec, i)
-	if err != nil || len(stores) == 0 { // all stores have a copy already
+	if err != nil {
 		return err
+	}
+	if len(stores) == 0 {
+		return s.reportCopied(ctx, i.ID)
 	}
 	if spec.Method == images.ImportDownload && spec.Object == nil &&
 		(spec.URI == "" || s.opts.Fetch.Check(spec.URI) != nil) {
@@ -96,6 +99,19 @@ func (s *Service) Import(ctx context.Context, caller policy.Caller, id structs.I
 			Task: t, Image: *i, IfIndex: index, Limits: s.limits(rd, i.ProjectID)})
 		return err
 	})
+	return err
+}
+
+// reportCopied ends the copy of an image that all stores have already. Clients wait for its empty
+// lists of pending and failed stores.
+func (s *Service) reportCopied(ctx context.Context, id structs.ImageID) error {
+	_, err := update(ctx, s.core, id, noImage(id), func(_ state.Reader, i *images.Image) error {
+		if i.TaskID == "" { // a task that has begun meanwhile reports by itself
+			i.SetProperty(images.PropertyImporting, "")
+			i.SetProperty(images.PropertyFailedImport, "")
+		}
+		return nil
+	}, replace(ctx, s.core))
 	return err
 }
 

@@ -135,7 +135,7 @@ func privateTypes(rd state.Reader, p structs.ProjectID) iter.Seq[*volumes.Type] 
 	return state.Where(volumes.Types(rd), func(t *volumes.Type) bool { return slices.Contains(t.Projects, p) })
 }
 
-// object is the key of an object with its bucket.
+// object is the key of an object with its bucket. It stands for all versions, also behind a delete marker.
 type object struct {
 	Key    string
 	bucket *objects.Bucket
@@ -144,8 +144,8 @@ type object struct {
 func ownObjects(rd state.Reader, p structs.ProjectID) iter.Seq[*object] {
 	return func(yield func(*object) bool) {
 		for b := range objects.BucketsOf(rd, p) {
-			for o := range objects.ObjectsFrom(rd, b, "") {
-				if !yield(&object{o.Key, b}) {
+			for o := range objects.VersionsFrom(rd, b, "") {
+				if o.Superseded == 0 && !yield(&object{o.Key, b}) {
 					return
 				}
 			}

@@ -175,8 +175,8 @@ func (p *purge) namespace(n *metadefs.Namespace) error {
 
 func (p *purge) bucket(b *objects.Bucket) error {
 	request := &objects.DeleteRequest{Bucket: b.Ref()}
-	for o := range objects.ObjectsFrom(p.rd, b, "") {
-		request.Objects = append(request.Objects, objects.Deletion{Key: o.Key})
+	for o := range objects.VersionsFrom(p.rd, b, "") {
+		request.Objects = append(request.Objects, objects.Deletion{Key: o.Key, Version: b.VersionOf(o)})
 		if len(request.Objects) < objectsAtOnce {
 			continue
 		}
@@ -226,12 +226,12 @@ func (p *purge) quotas() error {
 func (p *purge) grants() error {
 	toProject := func(g objects.Grant) bool { return g.ProjectID == p.project }
 	for b := range objects.Buckets(p.rd) {
-		for o := range objects.ObjectsFrom(p.rd, b, "") {
+		for o := range objects.VersionsFrom(p.rd, b, "") {
 			if !slices.ContainsFunc(o.Grants, toProject) {
 				continue
 			}
 			update := &objects.UpdateRequest{Properties: o.Properties, Bucket: b.Ref(), Key: o.Key,
-				Index: o.ModifyIndex}
+				Version: b.VersionOf(o), Index: o.ModifyIndex}
 			update.Grants = slices.DeleteFunc(slices.Clone(o.Grants), toProject)
 			if err := propose(p, objects.Update, update); err != nil {
 				return err

@@ -19,9 +19,10 @@ import (
 const objectsPerPage = 100
 
 var (
-	objectsQuery = onlyParameter(`"prefix": {"type": "string"}, "marker": {"type": "string"}`)
-	objectQuery  = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["key"],
-		"properties": {"key": {"type": "string", "minLength": 1}}}`)
+	objectsQuery = onlyParameter(`"prefix": {"type": "string"}, "marker": {"type": "string"},
+		"versions": {"type": "string", "enum": ["true", "false"]}, "version_marker": {"type": "string"}`)
+	objectQuery = schema.Must(`{"type": "object", "additionalProperties": false, "required": ["key"],
+		"properties": {"key": {"type": "string", "minLength": 1}, "version": {"type": "string", "minLength": 1}}}`)
 )
 
 // bucketRoutes offer the object storage to callers that have a token, and no key with which to sign for S3.
@@ -87,22 +88,37 @@ func (s *service) listBuckets(r *httpapi.Request) (any, error) {
 }
 
 func (s *service) createBucket(r *httpapi.Request) (any, error) {
-	return nil, s.opts.Objects.CreateBucket(r.Context(), r.Caller, r.Vars["name"], objects.Properties{})
+	return nil, s.opts.Objects.CreateBucket(r.Context(), r.Caller, r.Vars["name"], s3.NewBucket{})
 }
 
 func (s *service) deleteBucket(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Objects.DeleteBucket(r.Context(), r.Caller, r.Vars["name"])
 }
 
-func (s *service) listObjects(r *httpapi.Request) (any, error) {
-	found, err := s.opts.Objects.List(r.Context(), r.Caller, r.Vars["name"], s3.Listing{
-		Prefix: r.Query().Get("prefix"), Delimiter: "/", After: r.Query().Get("marker"), Max: objectsPerPage})
+func (s *service) listObjects(r *httpapi.Request) (_ any, err error) {
+	query := r.Query()
+	l := s3.Listing{Prefix: query.Get("prefix"), Delimiter: "/", After: query.Get("marker"), Max: objectsPerPage}
+	var (
+		found       s3.Page[objects.Object]
+		nextVersion string
+	)
+	switch {
+	case query.Get("versions") == "true":
+		found, err = s.opts.Objects.Versions(r.Context(), r.Caller, r.Vars["name"], l, query.Get("version_marker"))
+		nextVersion = s3.NextVersion(found)
+	case query.Has("version_marker"):
+		err = httpapi.BadRequest("version_marker needs versions=true")
+	default:
+		found, err = s.opts.Objects.List(r.Context(), r.Caller, r.Vars["name"], l)
+	}
 	if err != nil {
 		return nil, err
 	}
-	v := api.BucketPage{Objects: []api.BucketObject{}, Folders: list(found.Prefixes)}
+	v := api.BucketPage{Objects: []api.BucketObject{}, Folders: list(found.Prefixes),
+		Versioning: string(found.Bucket.Versioning), VersionMarker: nextVersion}
 	for _, o := range found.Items {
-		v.Objects = append(v.Objects, api.BucketObject{Key: o.Key, Size: o.Size, ModifiedAt: stamp(o.Modified)})
+		v.Objects = append(v.Objects, api.BucketObject{Key: o.Key, Size: o.Size, ModifiedAt: stamp(o.Modified),
+			Version: found.Bucket.VersionOf(o), Superseded: o.Superseded != 0, DeleteMarker: o.Marker})
 	}
 	if found.Truncated {
 		v.Marker = found.Last
@@ -111,8 +127,8 @@ func (s *service) listObjects(r *httpapi.Request) (any, error) {
 }
 
 func (s *service) getObject(r *httpapi.Request) (any, error) {
-	key := r.Query().Get("key")
-	data, size, err := s.opts.Objects.Open(r.Context(), r.Caller, r.Vars["name"], key)
+	p := s3.Path{Bucket: r.Vars["name"], Key: r.Query().Get("key"), Version: r.Query().Get("version")}
+	o, data, err := s.opts.Objects.Get(r.Context(), r.Caller, p, s3.Whole)
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +137,8 @@ func (s *service) getObject(r *httpapi.Request) (any, error) {
 	h := r.Writer.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(key)}))
-	h.Set("Content-Length", strconv.FormatInt(size, 10))
+	h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(o.Key)}))
+	h.Set("Content-Length", strconv.FormatInt(o.Size, 10))
 	r.Writer.WriteHeader(http.StatusOK)
 	_, _ = io.Copy(r.Writer, data) // the client sees a failure by the length
 	return httpapi.Written, nil
@@ -131,6 +147,9 @@ func (s *service) getObject(r *httpapi.Request) (any, error) {
 func (s *service) putObject(r *httpapi.Request) (any, error) {
 	if r.ContentLength < 0 {
 		return nil, httpapi.Statusf(http.StatusLengthRequired, "an object needs a Content-Length")
+	}
+	if r.Query().Has("version") {
+		return nil, httpapi.BadRequest("a write cannot choose its version")
 	}
 	target := s3.Target{Path: s3.Path{Bucket: r.Vars["name"], Key: r.Query().Get("key")}}
 	target.If.Absent = r.Header.Get("If-None-Match") == "*"
@@ -147,7 +166,10 @@ func (s *service) putObject(r *httpapi.Request) (any, error) {
 }
 
 func (s *service) deleteObject(r *httpapi.Request) (any, error) {
-	one := []objects.Deletion{{Key: r.Query().Get("key")}}
-	_, err := s.opts.Objects.Delete(r.Context(), r.Caller, r.Vars["name"], one) // only a condition fails for one key
-	return nil, err
+	one := []objects.Deletion{{Key: r.Query().Get("key"), Version: r.Query().Get("version")}}
+	results, err := s.opts.Objects.Delete(r.Context(), r.Caller, r.Vars["name"], one)
+	if err != nil {
+		return nil, err
+	}
+	return nil, results[0].Err
 }

@@ -14,7 +14,7 @@ func (s *service) lostObjects(r *httpapi.Request) (any, error) {
 		}
 		for _, o := range lost {
 			out = append(out, api.LostObject{ProjectID: string(o.Bucket.ProjectID), Bucket: o.Bucket.Name, Key: o.Key,
-				Size: o.Size})
+				Size: o.Size, Version: o.Bucket.VersionOf(o.Object)})
 		}
 	}
 	return map[string]any{"objects": out}, nil

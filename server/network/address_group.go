@@ -76,12 +76,12 @@ func (s *Service) AddAddresses(ctx context.Context, caller policy.Caller, id str
 func (s *Service) RemoveAddresses(ctx context.Context, caller policy.Caller, id structs.AddressGroupID,
 	prefixes []netip.Prefix) (*networks.AddressGroup, error) {
 	return s.changeAddresses(ctx, caller, "remove_addresses", id, func(g *networks.AddressGroup) error {
+		had := slices.Clone(g.Addresses) // a request may name a prefix twice
 		for _, p := range prefixes {
-			i := slices.Index(g.Addresses, p.Masked())
-			if i < 0 {
+			if !slices.Contains(had, p.Masked()) {
 				return notFound("AddressesNotFound", "Addresses %s not found in the address group %s.", p, id)
 			}
-			g.Addresses = slices.Delete(g.Addresses, i, i+1)
+			g.Addresses = slices.DeleteFunc(g.Addresses, func(a netip.Prefix) bool { return a == p.Masked() })
 		}
 		return nil
 	})

@@ -92,14 +92,16 @@ func checkFloatingName(rd state.Reader, caller policy.Caller, f *networks.Floati
 	return nil
 }
 
-// CheckZoneProjects returns KindInvalid if a zone names a project that does not exist. The projects of an external
-// Keystone, whose users are not in the state either, cannot be checked.
+// unknownProject reports whether a project does not exist. The projects of an external Keystone, whose
+// users are not in the state either, cannot be checked.
+func unknownProject(rd state.Reader, caller policy.Caller, p structs.ProjectID) bool {
+	return identities.GetUser(rd, caller.UserID) != nil && identities.GetProject(rd, p) == nil
+}
+
+// CheckZoneProjects returns KindInvalid if a zone names a project that does not exist.
 func CheckZoneProjects(rd state.Reader, caller policy.Caller, z *networks.DNSZone) error {
-	if identities.GetUser(rd, caller.UserID) == nil {
-		return nil
-	}
 	for _, p := range z.Projects {
-		if p != networks.AllProjects && identities.GetProject(rd, p) == nil {
+		if p != networks.AllProjects && unknownProject(rd, caller, p) {
 			return structs.Errorf(structs.KindInvalid, "unknown project %q (want the id of a project)", p)
 		}
 	}

@@ -80,6 +80,10 @@ func (s *Service) checkFloatingIP(rd state.Reader, caller policy.Caller, old *ne
 		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s is on a virtual switch of its "+
 			"hypervisor, which does not serve floating IPs.", p.ID)
 	}
+	if p.Direct() {
+		return invalid(networks.ReasonBadRequest, "Bad floatingip request: Port %s has the vnic_type direct, so "+
+			"no router of its host sees its packets.", p.ID)
+	}
 	return checkFixedIP(p, f)
 }
 

@@ -37,7 +37,7 @@ func (s *Service) networkKind() kind[structs.NetworkID, networks.Network, networ
 		check:  s.checkNetwork,
 		create: func(ctx context.Context, list []networks.Network, at structs.Time) ([]*networks.Network, error) {
 			return networks.NetworkCreate.Propose(ctx, s.core, &networks.NetworkCreateRequest{Networks: list,
-				Borrowed: borrowedIn(ctx), Now: at})
+				VLANs: s.vlansFor(list...), Borrowed: borrowedIn(ctx), Now: at})
 		},
 		update: func(ctx context.Context, n *networks.Network, at structs.Time) (*networks.Network, error) {
 			return networks.NetworkUpdate.Propose(ctx, s.core, &networks.NetworkUpdateRequest{Network: *n,
@@ -100,7 +100,7 @@ func (s *Service) checkNetwork(rd state.Reader, _ policy.Caller, old, n *network
 		return err
 	}
 	if old == nil {
-		if err := checkSegment(n); err != nil {
+		if err := s.checkSegment(n); err != nil {
 			return err
 		}
 	} else if n.Type != old.Type || n.PhysicalNetwork != old.PhysicalNetwork || n.SegmentationID != old.SegmentationID {
@@ -113,7 +113,7 @@ func (s *Service) checkNetwork(rd state.Reader, _ policy.Caller, old, n *network
 }
 
 // checkSegment validates the type of a new network and its segment.
-func checkSegment(n *networks.Network) error {
+func (s *Service) checkSegment(n *networks.Network) error {
 	if n.Type == "" {
 		if n.PhysicalNetwork != "" || n.SegmentationID != 0 {
 			return invalidInput("network_type required")
@@ -122,10 +122,14 @@ func checkSegment(n *networks.Network) error {
 	}
 	physical := n.Type == networks.TypeFlat || n.Type == networks.TypeVLAN
 	switch {
+	case len(s.vlansFor(*n)) > 0: // the command chooses the tag
 	case physical && n.PhysicalNetwork == "":
 		return invalidInput("physical_network required for %s provider network", n.Type)
 	case !physical && n.PhysicalNetwork != "":
 		return invalidInput("provider:physical_network specified for %s network", n.Type)
+	case n.Type == networks.TypeVLAN && n.SegmentationID == 0:
+		return invalidInput("segmentation_id required, because server.network.vlan_ranges has no range for %s",
+			n.PhysicalNetwork)
 	case n.Type == networks.TypeVLAN && (n.SegmentationID < 1 || n.SegmentationID > 4094):
 		return invalidInput("segmentation_id %d is out of range (want 1 to 4094)", n.SegmentationID)
 	case n.Type == networks.TypeVXLAN && (n.SegmentationID < 0 || n.SegmentationID >= 1<<24):
@@ -134,6 +138,16 @@ func checkSegment(n *networks.Network) error {
 		return invalidInput("provider:segmentation_id specified for %s network", n.Type)
 	}
 	return nil
+}
+
+// vlansFor returns the ranges from which any of the new networks may take its tag.
+func (s *Service) vlansFor(list ...networks.Network) (ranges []networks.VLANRange) {
+	for _, v := range s.opts.VLANs {
+		if slices.ContainsFunc(list, func(n networks.Network) bool { return v.Serves(&n) }) {
+			ranges = append(ranges, v)
+		}
+	}
+	return ranges
 }
 
 // checkMTU validates the MTU of a network. 0 becomes the largest that its type allows.

@@ -21,6 +21,11 @@ func (o parentObject) PolicyAttribute(name string) (value string, present bool) 
 	return string(o), name == "ext_parent:project_id"
 }
 
+// PartOfOwn describes a part of any resource of the caller's project to the policy.
+func PartOfOwn(caller policy.Caller) policy.Target {
+	return policy.Target{ProjectID: caller.ProjectID, Object: parentObject(caller.ProjectID)}
+}
+
 // putOne returns kind.update for a kind whose create also replaces resources.
 func putOne[T any](put func(context.Context, []T, structs.Time) ([]*T, error),
 ) func(context.Context, *T, structs.Time) (*T, error) {

@@ -262,11 +262,14 @@ func checkAddressPairs(p *networks.Port) error {
 		return invalid("AllowedAddressPairExhausted", "The number of allowed address pair exceeds the maximum %d.",
 			maxAddressPairs)
 	}
-	for i, pair := range p.AddressPairs {
-		if slices.Contains(p.AddressPairs[:i], pair) {
+	seen := map[networks.AddressPair]bool{}
+	for _, pair := range p.AddressPairs {
+		pair.Text = ""
+		if seen[pair] {
 			return invalid("DuplicateAddressPairInRequest", "Request contains duplicate address pair: mac_address "+
 				"%s ip_address %s.", pair.MAC, pair.Prefix)
 		}
+		seen[pair] = true
 	}
 	return nil
 }

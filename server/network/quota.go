@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -70,7 +71,12 @@ func (s *Service) SetQuota(ctx context.Context, caller policy.Caller, p structs.
 			return nil, invalidInput("quota limit for %s must be -1 or greater.", name)
 		}
 	}
-	_, err := networks.QuotaSet.Propose(ctx, s.core, &networks.QuotaSetRequest{ProjectID: p, Limits: limits,
+	before, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	force = force || onlyDefaultGroupExceeds(before, p, limits)
+	_, err = networks.QuotaSet.Propose(ctx, s.core, &networks.QuotaSetRequest{ProjectID: p, Limits: limits,
 		Force: force})
 	if err != nil {
 		return nil, err
@@ -80,6 +86,32 @@ func (s *Service) SetQuota(ctx context.Context, caller policy.Caller, p structs.
 		return nil, err
 	}
 	return networks.QuotaLimits(rd, p), nil
+}
+
+// onlyDefaultGroupExceeds reports whether a project is above the limits only by its default security
+// group and that group's first rules. A mere list creates them, whatever the quota says.
+func onlyDefaultGroupExceeds(rd state.Reader, p structs.ProjectID, limits map[string]int64) (exceeds bool) {
+	g := networks.GetSecurityGroup(rd, networks.DefaultGroupID(p))
+	if g == nil {
+		return false
+	}
+	implied := map[string]int64{networks.QuotaGroup: 1}
+	for _, rule := range networks.StoredRules(rd, g.ID) {
+		if rule.CreateIndex == g.CreateIndex {
+			implied[networks.QuotaRule]++
+		}
+	}
+	used := networks.QuotaUsage(rd, p)
+	for name, limit := range limits {
+		if limit < 0 || limit >= used[name] {
+			continue
+		}
+		if used[name] > implied[name] {
+			return false
+		}
+		exceeds = true
+	}
+	return exceeds
 }
 
 // ResetQuota removes the limits of a project, which then has the defaults.

@@ -52,11 +52,28 @@ func (s *Service) checkRouter(rd state.Reader, caller policy.Caller, old *networ
 	if p := networks.GatewayPort(rd, v.ID); old != nil && p != nil && namesTheSame(spec.External, p.FixedIPs) {
 		spec.SetExternal = false
 	}
+	if err := checkGatewayAddresses(rd, spec); err != nil {
+		return err
+	}
 	if len(v.Routes) > networks.MaxRoutes {
 		return invalid("RoutesExhausted", "Unable to complete operation for %s. The number of routes exceeds the "+
 			"maximum %d.", v.ID, networks.MaxRoutes)
 	}
 	return checkZones(rd, v.ZoneHints)
+}
+
+// checkGatewayAddresses refuses to give a router the address of its own next hop, which all routers on
+// the external network need. The command checks an address that a port has already.
+func checkGatewayAddresses(rd state.Reader, spec *networks.RouterSpec) error {
+	for _, wish := range spec.External {
+		for s := range networks.NetworkSubnets(rd, spec.Router.ExternalID) {
+			if s.Gateway.IsValid() && wish.Address == s.Gateway && networks.AddressOwner(rd, s.ID, s.Gateway) == nil {
+				return invalid(networks.ReasonBadRequest, "Bad router request: External IP %s is the same as the "+
+					"gateway IP.", wish.Address)
+			}
+		}
+	}
+	return nil
 }
 
 // namesTheSame reports whether the wishes name the subnets and addresses of a gateway, and no others. Neutron

@@ -47,13 +47,21 @@ func (s *Service) securityGroupKind() kind[structs.SecurityGroupID, networks.Sec
 // EnsureDefaultGroup creates the default security group of the caller's project if it does not
 // exist yet. As in Neutron, the first list of groups does that.
 func (s *Service) EnsureDefaultGroup(ctx context.Context, caller policy.Caller) error {
+	return s.EnsureDefaultGroupOf(ctx, caller, caller.ProjectID)
+}
+
+// EnsureDefaultGroupOf is EnsureDefaultGroup for any project. It does nothing for another project
+// than the caller's, unless that exists and the caller may create its groups.
+func (s *Service) EnsureDefaultGroupOf(ctx context.Context, caller policy.Caller, p structs.ProjectID) error {
 	rd, err := s.core.Read(ctx)
-	if err != nil || caller.ProjectID == "" ||
-		networks.GetSecurityGroup(rd, networks.DefaultGroupID(caller.ProjectID)) != nil {
+	if err != nil || p == "" || networks.GetSecurityGroup(rd, networks.DefaultGroupID(p)) != nil {
 		return err
 	}
-	_, err = networks.DefaultGroup.Propose(ctx, s.core, &networks.DefaultGroupRequest{ProjectID: caller.ProjectID,
-		Now: now()})
+	allowed := anyProject(caller) && caller.Can(rules["create_security_group"], policy.Target{ProjectID: p})
+	if p != caller.ProjectID && (!allowed || unknownProject(rd, caller, p)) {
+		return nil
+	}
+	_, err = networks.DefaultGroup.Propose(ctx, s.core, &networks.DefaultGroupRequest{ProjectID: p, Now: now()})
 	return err
 }
 

@@ -19,6 +19,8 @@ import (
 type Options struct {
 	// MTU is that of the physical network between the hosts; 0 is 1500.
 	MTU int
+	// VLANs have the tags for VLAN networks that name none.
+	VLANs []networks.VLANRange
 }
 
 // Service is the Network service on a cluster. It is safe for concurrent use and has no state of

@@ -57,7 +57,26 @@ func (s *Service) checkShare(rd state.Reader, caller policy.Caller, old, v *netw
 	case v.Target == "":
 		return invalidInput("target_tenant is empty (want the id of a project, or *)")
 	}
-	return s.authorizeReach(rd, caller, cmp.Or(old, v))
+	if err := s.authorizeReach(rd, caller, cmp.Or(old, v)); err != nil {
+		return err
+	}
+	pool := networks.GetSubnetPool(rd, structs.SubnetPoolID(v.ObjectID))
+	if pool == nil || (old != nil && old.Target == v.Target) {
+		return nil
+	}
+	return checkScopeReach(rd, pool, v)
+}
+
+// checkScopeReach keeps a project from passing on another one's address scope by sharing a subnet pool.
+// Routers would send from the target's subnets without translation.
+func checkScopeReach(rd state.Reader, pool *networks.SubnetPool, v *networks.Share) error {
+	scope := networks.GetAddressScope(rd, pool.ScopeID)
+	if v.ByAdmin || scope == nil || scope.ProjectID == pool.ProjectID ||
+		networks.ScopeSharing.Allows(rd, scope, v.Target) {
+		return nil
+	}
+	return invalidInput("project %s has no access to address scope %s of the pool: its owner has to share that first",
+		v.Target, scope.ID)
 }
 
 // authorizeReach applies the rules for a share with all projects, and for one as an external network. They also

@@ -59,7 +59,21 @@ func (s *Service) checkSubnetPool(rd state.Reader, caller policy.Caller, old, p 
 	if old != nil && old.ScopeID == p.ScopeID && len(networks.PrefixSet(p.Prefixes, old.Prefixes).Ranges()) == 0 {
 		return nil
 	}
-	return s.mayAddToScope(rd, caller, p)
+	if err := s.mayAddToScope(rd, caller, p); err != nil {
+		return err
+	}
+	if old == nil || old.ScopeID == p.ScopeID || anyProject(caller) {
+		return nil
+	}
+	for share := range networks.ProjectShares(rd, p.ProjectID) {
+		if share.ObjectID != string(p.ID) {
+			continue
+		}
+		if err := checkScopeReach(rd, p, share); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // mayAddToScope refuses further addresses for a pool whose address scope the caller may not use. Routers would

@@ -49,8 +49,26 @@ func (s *Service) checkTrunk(rd state.Reader, caller policy.Caller, old, v *netw
 			return invalidInput("port %s belongs to another project than the trunk", id)
 		}
 	}
+	if err := inheritVLANs(rd, v.Subports); err != nil {
+		return err
+	}
 	if parent := networks.GetPort(rd, v.PortID); len(added) > 0 && parent != nil {
 		return checkEnforced(rd, parent, "trunks")
+	}
+	return nil
+}
+
+// inheritVLANs gives the subports without a tag that of their network. Their ports must exist.
+func inheritVLANs(rd state.Reader, subports []networks.Subport) error {
+	for i, sub := range subports {
+		if sub.VLAN != 0 {
+			continue
+		}
+		n := networks.GetNetwork(rd, networks.GetPort(rd, sub.PortID).NetworkID)
+		if n.Type != networks.TypeVLAN {
+			return invalidInput("port %s has no tag to inherit (want a port on a VLAN network)", sub.PortID)
+		}
+		subports[i].VLAN = n.SegmentationID
 	}
 	return nil
 }
@@ -82,6 +100,9 @@ func (s *Service) RemoveSubports(ctx context.Context, caller policy.Caller, id s
 	return s.changeSubports(ctx, caller, "remove_subports", id, func(v *networks.Trunk) error {
 		for _, sub := range subports {
 			i := slices.IndexFunc(v.Subports, func(o networks.Subport) bool { return o.PortID == sub.PortID })
+			if i < 0 && v.AdminDown { // Neutron checks this first
+				return networks.TrunkDisabled(id)
+			}
 			if i < 0 {
 				return notFound(networks.ReasonSubportNotFound, "SubPort %s could not be found on trunk %s.",
 					sub.PortID, id)

@@ -78,6 +78,7 @@ func Services(p Parts) []*httpapi.Service {
 		p.Native.External = append(p.Native.External, "Cinder")
 	}
 	all = append(all, ec2.Services(p.EC2)...)
+	p.S3.Others = func() []*httpapi.Service { return all }
 	all = append(all, s3api.Services(p.S3)...)
 	all = append(all, placementapi.Services()...)
 	p.Native.ExternalNetworks = p.Network == nil
@@ -85,5 +86,6 @@ func Services(p Parts) []*httpapi.Service {
 	p.Native.Images, p.Native.Volumes = p.Image, p.Volume
 	all = append(all, native.Services(p.Native)...)
 	all = append(all, native.RegionServices(p.Regions, p.BootstrapSecret)...)
-	return append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))
+	all = append(all, native.MonitorService(p.Log), native.MembershipService(p.Membership))
+	return all
 }

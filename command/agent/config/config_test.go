@@ -3,6 +3,7 @@ package config
 import (
 	"encoding/json"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -40,6 +41,7 @@ func TestFullFixtureSetsEverySetting(t *testing.T) {
 	}
 	eachSetting("", reflect.ValueOf(l.config).Elem(), func(path string, _ reflect.StructField, _ reflect.Value) {
 		conflicts := path == "client.hosts" || path == "client.migration_pki_dir" // with simulated_hosts and tls.rpc
+		conflicts = conflicts || path == "server.network.vlan_ranges"             // with Neutron
 		require.True(t, set[withoutLabels(path)] || conflicts,
 			"testdata/full.hcl does not set %s: add it with a value that is not the default", path)
 	})
@@ -314,5 +316,26 @@ func TestAdvertise(t *testing.T) {
 		conf, problems := load(t, "-config", configtest.WriteFile(t, dir, "a.hcl", base+c.text))
 		require.Empty(t, problems, c.name)
 		require.Equal(t, c.rpc, conf.RPC.Advertise, c.name)
+	}
+}
+
+func TestVLANRanges(t *testing.T) {
+	t.Parallel()
+	for setting, want := range map[string]string{
+		``: "[{public 100 199}]",
+		`vlan_ranges = { b = "7:7, 9:4094", a = "1:2" }`:          "[{a 1 2} {b 7 7} {b 9 4094}]",
+		`vlan_ranges = { a = "7" }`:                               `invalid range "7"`,
+		`vlan_ranges = { a = "0:7" }`:                             `invalid range "0:7"`,
+		`vlan_ranges = { a = "8:7" }`:                             `invalid range "8:7"`,
+		`vlan_ranges = { a = "7:4095" }`:                          `invalid range "7:4095"`,
+		`vlan_ranges = { a = "1:2" }` + "\n" + `mode = "neutron"`: `without server.network.mode = "builtin"`,
+	} {
+		path := configtest.WriteFile(t, t.TempDir(), "a.hcl", "server {\nnetwork {\n"+setting+"\n}\n}")
+		conf, problems := load(t, "-dev", "-driver", "fake", "-data-dir", t.TempDir(), "-config", path)
+		if len(problems) > 0 {
+			require.Contains(t, fmt.Sprint(problems), want)
+		} else {
+			require.Equal(t, want, fmt.Sprint(conf.Server.Network.VLANs))
+		}
 	}
 }

@@ -1,8 +1,14 @@
 package config
 
 import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 )
 
@@ -21,6 +27,12 @@ type ServerNetwork struct {
 	// 50 bytes of it, 70 over IPv6.
 	MTU int `hcl:"mtu,optional" default:"1500" min:"1280"`
 
+	// VLAN tags for the networks that are created without `provider:segmentation_id`, by physical
+	// network. For example `{ fast = "100:199,300:349" }`. With `-dev` the default is `{ public = "100:199" }`.
+	VLANRanges map[string]string `hcl:"vlan_ranges,optional" json:"-"`
+
+	VLANs []networks.VLANRange `json:"-"`
+
 	External `json:"neutron"`
 
 	// Absolute path of a file with the `metadata_proxy_shared_secret` of Neutron's metadata agents.
@@ -34,6 +46,7 @@ func (r *resolver) serverNetwork() {
 	n := &r.config.Server.Network
 	switch n.Mode {
 	case "builtin":
+		r.vlanRanges(n)
 		r.requireMode(networkPath, "neutron", n.External)
 		n.External = External{}
 		if n.MetadataSecretFile != "" {
@@ -42,8 +55,29 @@ func (r *resolver) serverNetwork() {
 	case "neutron":
 		r.externalService(networkPath, n.Mode, "https://neutron.example.org:9696", &n.External)
 		n.MetadataSecret = r.secret(networkPath, "metadata_secret", "", n.MetadataSecretFile)
+		if len(n.VLANRanges) > 0 {
+			r.errorf(networkPath+".vlan_ranges", `has no effect without %s.mode = "builtin"`, networkPath)
+		}
 	default:
 		r.errorf(networkPath+".mode", `invalid mode %q (want "builtin" or "neutron")`, n.Mode)
+	}
+}
+
+func (r *resolver) vlanRanges(n *ServerNetwork) {
+	if r.config.Dev && !r.isSet(networkPath+".vlan_ranges") {
+		n.VLANRanges = map[string]string{"public": "100:199"}
+	}
+	for _, physical := range slices.Sorted(maps.Keys(n.VLANRanges)) {
+		for text := range strings.SplitSeq(n.VLANRanges[physical], ",") {
+			from, to, _ := strings.Cut(strings.TrimSpace(text), ":")
+			first, _ := strconv.Atoi(from) // 0 after an error
+			last, _ := strconv.Atoi(to)
+			if physical == "" || first < 1 || last < first || last > networks.MaxVLAN {
+				r.errorf(networkPath+".vlan_ranges", `invalid range %q of physical network %q (want tags from 1 to `+
+					`4094, for example "100:199")`, text, physical)
+			}
+			n.VLANs = append(n.VLANs, networks.VLANRange{PhysicalNetwork: physical, First: first, Last: last})
+		}
 	}
 }
 

@@ -26,7 +26,7 @@ func (s *Store) Metrics(set gauges.Set) {
 	}
 }
 
-// LostObject is an object of which no server has all data.
+// LostObject is a version of an object of which no server has all data.
 type LostObject struct {
 	Bucket *objects.Bucket
 	*objects.Object
@@ -50,7 +50,7 @@ func (s *Store) Lost(ctx context.Context) (all []LostObject, err error) {
 		return nil, err
 	}
 	for b := range objects.Buckets(r) {
-		for o := range state.Until(ctx, objects.ObjectsFrom(r, b, "")) {
+		for o := range state.Until(ctx, objects.VersionsFrom(r, b, "")) {
 			if slices.ContainsFunc(o.Pieces, func(p objects.Piece) bool { return lost[p.Blob] }) {
 				all = append(all, LostObject{b, o})
 			}

@@ -124,10 +124,18 @@ func (r *Reader) open(p objects.Piece, end int64) (source, error) {
 	if r.failure != nil && len(r.untried) > 0 {
 		addr, r.untried = r.untried[0], r.untried[1:]
 	}
-	if addr != thisServer {
-		return r.store.openRemote(r.ctx, addr, &readRequest{ID: p.Blob, Size: p.Size, Offset: r.offset, End: end})
+	if len(p.Key) > 0 {
+		return r.store.openEncrypted(r.ctx, addr, p, r.offset, end)
 	}
-	f, err := r.store.openFile(p.Blob, p.Size)
+	return r.store.openBlob(r.ctx, addr, p, r.offset, end)
+}
+
+// openBlob returns the source of a range of a blob on one server.
+func (s *Store) openBlob(ctx context.Context, addr string, p objects.Piece, offset, end int64) (source, error) {
+	if addr != thisServer {
+		return s.openRemote(ctx, addr, &readRequest{ID: p.Blob, Size: p.BlobSize(), Offset: offset, End: end})
+	}
+	f, err := s.openFile(p.Blob, p.BlobSize())
 	if err != nil {
 		return nil, err
 	}

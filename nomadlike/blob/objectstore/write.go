@@ -3,6 +3,7 @@ package objectstore
 import (
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -92,9 +93,20 @@ func (s *Store) release(from *session, number uint64) {
 // Writer writes one blob. It must be used by one goroutine at a time.
 type Writer struct {
 	*fileWriter
-	session *session
-	number  uint64
-	spread  bool
+	session   *session
+	number    uint64
+	spread    bool
+	piece     objects.Piece
+	encrypter io.WriteCloser // or nil
+}
+
+// Write implements io.Writer.
+func (w *Writer) Write(p []byte) (int, error) {
+	w.piece.Size += int64(len(p))
+	if w.encrypter != nil {
+		return w.encrypter.Write(p)
+	}
+	return w.fileWriter.Write(p)
 }
 
 // Create begins a blob of at most size bytes. It returns KindNoCapacity if that would touch the disk's reserve.
@@ -110,7 +122,7 @@ func (s *Store) Create(ctx context.Context, size int64) (*Writer, error) {
 		s.release(in, number)
 		return nil, err
 	}
-	return &Writer{fileWriter: f, session: in, number: number}, nil
+	return &Writer{fileWriter: f, session: in, number: number, piece: objects.Piece{Blob: id}}, nil
 }
 
 // Close ends the upload. All servers remove the blob unless a command has added it by then.
@@ -125,6 +137,11 @@ func (w *Writer) Close() {
 // Spread makes the blob durable on a majority of the servers, or on as many as keep it if those are fewer. The
 // remaining keepers get it in the background. Other servers stand in for keepers that fail or are slow.
 func (w *Writer) Spread(ctx context.Context) (objects.Piece, error) {
+	if w.encrypter != nil {
+		if err := w.encrypter.Close(); err != nil { // writes the last package
+			return objects.Piece{}, err
+		}
+	}
 	if w.size == 0 {
 		return objects.Piece{}, nil
 	}
@@ -179,7 +196,7 @@ func (w *Writer) Spread(ctx context.Context) (objects.Piece, error) {
 			spare, running = spare[1:], running+1
 		}
 	}
-	return objects.Piece{Blob: w.id, Size: w.size}, nil
+	return w.piece, nil
 }
 
 var errTooFew = objects.Refuse(structs.KindUnavailable, "ServiceUnavailable",

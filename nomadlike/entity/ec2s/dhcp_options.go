@@ -85,7 +85,7 @@ func (v *VPC) useDHCPOptions(tx *state.Txn, id string, now structs.Time) error {
 	case o == nil && id != "":
 		return notFound("InvalidDhcpOptionID.NotFound", "dopt", id)
 	case o != nil && len(o.Others) > 0:
-		if err := checkHosts(tx, v.ID); err != nil {
+		if err := checkHosts(tx, v.ID, fsm.FormatAWS, "route tables and DHCP options"); err != nil {
 			return err
 		}
 	}

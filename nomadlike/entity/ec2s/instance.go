@@ -38,6 +38,7 @@ type Launch struct {
 	ID          structs.InstanceID `codec:"id"`
 	ImageID     structs.ImageID    `codec:"img"`
 	ClientToken string             `codec:"t,omitempty"`
+	Monitoring  bool               `codec:"mon,omitempty" since:"18"`
 }
 
 var launchTable = newSideTable("ec2_launches", "instances", func(l *Launch) string { return string(l.ID) })

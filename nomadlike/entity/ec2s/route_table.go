@@ -179,7 +179,7 @@ func (route Route) extra(r state.Reader, vpc structs.RouterID) networks.Route {
 
 // egress returns the restriction of the table's subnets.
 func (t *RouteTable) egress(r state.Reader) networks.Egress {
-	e := networks.Egress{Mode: networks.EgressNone, NoIPv6: true}
+	e := networks.Egress{Mode: networks.EgressNone, NoIPv6: true, Closed: closedVersions(r, t.VPCID)}
 	for _, route := range t.Routes {
 		if route.Target.PortID != "" && settings.Reached(r, fsm.FormatOwners) {
 			hop := route.extra(r, t.VPCID).NextHop
@@ -200,7 +200,7 @@ func (t *RouteTable) egress(r state.Reader) networks.Egress {
 	return e
 }
 
-// applyTables makes the router of a VPC do what its tables say.
+// applyTables makes the router of a VPC do what its tables and its network ACL say.
 func applyTables(tx *state.Txn, id structs.RouterID, now structs.Time) error {
 	v, router := *GetVPC(tx, id), networks.GetRouter(tx, id)
 	egress, own := []networks.Egress{MainTable(tx, &v).egress(tx)}, []networks.Route(nil)
@@ -226,7 +226,7 @@ func applyTables(tx *state.Txn, id structs.RouterID, now structs.Time) error {
 		egress = nil
 	}
 	if restricts && !slices.ContainsFunc(router.Egress, networks.Egress.Restricts) {
-		if err := checkHosts(tx, id); err != nil {
+		if err := checkHosts(tx, id, fsm.FormatAWS, "route tables and DHCP options"); err != nil {
 			return err
 		}
 	}

@@ -183,13 +183,14 @@ func invalid(format string, args ...any) error {
 	return structs.Errorf(structs.KindInvalid, format, args...)
 }
 
-// checkHosts refuses settings for a VPC that the host of one of its ports would ignore.
-func checkHosts(r state.Reader, vpc structs.RouterID) error {
+// checkHosts refuses settings for a VPC that the host of one of its ports would ignore, because it lacks a format.
+func checkHosts(r state.Reader, vpc structs.RouterID, format fsm.Format, feature string) error {
 	for _, i := range networks.RouterInterfaces(r, vpc) {
 		for p := range networks.NetworkPorts(r, i.NetworkID) {
-			if h := instances.GetHost(r, p.Binding.HostID); h != nil && h.Format < fsm.FormatAWS {
-				return structs.Errorf(structs.KindNotSupported, "The host of %s is too old for route tables and DHCP "+
-					"options: an administrator has to upgrade it.", ShortID("eni", p.ID))
+			if h := instances.GetHost(r, p.Binding.HostID); h != nil && h.Format < format {
+				return structs.Errorf(structs.KindNotSupported,
+					"The host of %s is too old for %s: an administrator has to upgrade it.", ShortID("eni", p.ID),
+					feature)
 			}
 		}
 	}

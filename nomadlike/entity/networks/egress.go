@@ -29,14 +29,16 @@ type Egress struct {
 	// Routes are the extra routes that the subnet relies on. While the router lacks one, the subnet's packets for
 	// that destination are dropped. A route whose target is gone has no next hop.
 	Routes []Route `codec:"rt,omitempty" since:"16"`
+	// Closed has the IP versions of which the router forwards no packet of the subnet, not even to its other subnets.
+	Closed []int `codec:"closed,omitempty" since:"18"`
 }
 
 // Restricts reports whether any packets are kept from the external network.
-func (e Egress) Restricts() bool { return e.Mode != EgressOpen || e.NoIPv6 }
+func (e Egress) Restricts() bool { return e.Mode != EgressOpen || e.NoIPv6 || len(e.Closed) > 0 }
 
 func (e Egress) equal(o Egress) bool {
 	return e.SubnetID == o.SubnetID && e.Mode == o.Mode && e.NATPort == o.NATPort && e.NoIPv6 == o.NoIPv6 &&
-		slices.Equal(e.Routes, o.Routes)
+		slices.Equal(e.Routes, o.Routes) && slices.Equal(e.Closed, o.Closed)
 }
 
 // Blackhole drops the packets that enter a router by an interface, unless a route with a longer prefix matches.
@@ -67,12 +69,29 @@ func (v *Router) egressOf(r state.Reader, s *Subnet) Egress {
 	switch {
 	case i < 0:
 		return Egress{}
+	case slices.Contains(v.Egress[i].Closed, s.IPVersion()):
+		return Egress{Mode: EgressNone, Routes: v.deadEnds(r, s)}
 	case s.IPVersion() == 4:
 		return v.Egress[i]
 	case v.Egress[i].NoIPv6:
 		return Egress{Mode: EgressNone, Routes: v.Egress[i].Routes}
 	}
 	return Egress{Routes: v.Egress[i].Routes}
+}
+
+// deadEnds returns a route without a next hop for each destination that the router has outside a subnet. The default
+// routes alone would lose against the longer prefixes.
+func (v *Router) deadEnds(r state.Reader, s *Subnet) []Route {
+	all := []Route{{Destination: netip.PrefixFrom(s.CIDR.Addr(), 0).Masked()}}
+	for _, other := range interfaceSubnets(r, v.ID) {
+		if other.ID != s.ID {
+			all = append(all, Route{Destination: other.CIDR})
+		}
+	}
+	for _, extra := range v.Routes {
+		all = append(all, Route{Destination: extra.Destination})
+	}
+	return all
 }
 
 // Blackholes returns the routes that the subnets of the router rely on and that it lacks.

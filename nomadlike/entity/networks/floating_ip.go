@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -196,6 +197,14 @@ func floatingWish(r state.Reader, id structs.NetworkID) []FixedIP {
 	return nil
 }
 
+// takesFloatingIPs reports whether floating IPs and port forwardings may lead to the port.
+func (p *Port) takesFloatingIPs(r state.Reader) bool {
+	if p.DeviceOwner == OwnerRouterInterface {
+		return settings.Reached(r, fsm.FormatVersions)
+	}
+	return !p.ownService() && !p.ServesDevice()
+}
+
 // associate checks where the floating IP leads to, and finds the router between.
 func associate(tx *state.Txn, f *FloatingIP) error {
 	f.RouterID = ""
@@ -207,7 +216,7 @@ func associate(tx *state.Txn, f *FloatingIP) error {
 	if p == nil {
 		return portNotFound(f.PortID)
 	}
-	if p.ownService() || p.ServesDevice() {
+	if !p.takesFloatingIPs(tx) {
 		return errorf(ReasonBadRequest, "Bad floatingip request: port %s belongs to %s.", p.ID, p.DeviceOwner)
 	}
 	i := slices.IndexFunc(p.FixedIPs, func(ip FixedIP) bool {

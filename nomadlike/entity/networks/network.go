@@ -54,8 +54,9 @@ type Network struct {
 }
 
 // NetworkCreateRequest creates all the networks or none. A VXLAN network without a SegmentationID
-// gets a free one.
+// gets a free one, and a VLAN network one of VLANs.
 type NetworkCreateRequest struct {
+	VLANs    []VLANRange  `codec:"vlans,omitempty" since:"18"`
 	Networks []Network    `codec:"n"`
 	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
 	Now      structs.Time `codec:"now"`
@@ -129,6 +130,9 @@ var NetworkCreate = fsm.RegisterOnce(113, "network-create",
 				return nil, err
 			}
 			if err := checkDefault(tx, n); err != nil {
+				return nil, err
+			}
+			if err := chooseVLAN(tx, n, r.VLANs); err != nil {
 				return nil, err
 			}
 			if err := chooseSegment(tx, n); err != nil {

@@ -46,6 +46,8 @@ type AddressPair struct {
 	MAC    string       `codec:"m,omitempty"` // "" is the port's own
 	// NotMember keeps the prefix out of the port's groups, where rules that name one would admit all of it.
 	NotMember bool `codec:"nm,omitempty" since:"12"`
+	// Text is the user's spelling of Prefix, if answers would have another one.
+	Text string `codec:"t,omitempty" since:"18,drop"`
 }
 
 // DHCPOption is an option that the DHCP service sends to one port.
@@ -189,8 +191,8 @@ type PortUpdateRequest struct {
 	Now      structs.Time `codec:"now"`
 }
 
-// PortDeleteRequest removes a port. A port of a router, a floating IP or the network's own services
-// is ReasonServicePortInUse.
+// PortDeleteRequest removes a port. A port of a router or a floating IP is ReasonServicePortInUse.
+// That of the network's own services is replaced at once.
 type PortDeleteRequest struct {
 	ID      structs.PortID `codec:"id"`
 	IfIndex uint64         `codec:"ix,omitempty"` // ModifyIndex that it must have; 0 is any
@@ -486,10 +488,15 @@ var PortDelete = fsm.RegisterOnce(123, "port-delete", func(tx *state.Txn, r *Por
 // DeletePort removes a port as a part of a command.
 func DeletePort(tx *state.Txn, r *PortDeleteRequest) error {
 	p, err := portToDelete(tx, r)
-	if err == nil {
+	if err != nil {
+		return err
+	}
+	if p.isServicePort() {
+		renewServicePort(tx, p, r.Now)
+	} else {
 		ReleasePort(tx, p, true, r.Now)
 	}
-	return err
+	return nil
 }
 
 // MarkPortDeleted is DeletePort for a port whose interface a guest has: see Port.Deleted.
@@ -519,6 +526,7 @@ func portToDelete(rd state.Reader, r *PortDeleteRequest) (*Port, error) {
 		return nil, p.inTrunk()
 	case p.BalancerID != "":
 		return nil, p.inBalancer()
+	case p.isServicePort() && settings.Reached(rd, fsm.FormatVersions):
 	case p.Managed():
 		return nil, errorf(ReasonServicePortInUse, "Port %s cannot be deleted directly via the port API: has "+
 			"device owner %s.", p.ID, p.DeviceOwner)

@@ -166,7 +166,7 @@ func forwardingRouter(r state.Reader, f *FloatingIP, v *PortForwarding) (structs
 			f.ID, f.PortID)
 	case p == nil:
 		return "", portNotFound(v.PortID)
-	case p.ownService() || p.ServesDevice():
+	case !p.takesFloatingIPs(r):
 		return "", badForwarding("port %s belongs to %s.", p.ID, p.DeviceOwner)
 	}
 	i := slices.IndexFunc(p.FixedIPs, func(ip FixedIP) bool { return ip.Address == v.FixedIP })

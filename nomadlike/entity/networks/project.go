@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -27,7 +29,9 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 	}
 	dropAddressGroups(tx, id) // here too, because sweep skips a project that has only address groups
 	dropPools(tx, id)
-	dropShares(tx, "target", string(id))
+	if !settings.Reached(tx, fsm.FormatVersions) { // later formats leave these shares to their owners
+		dropShares(tx, "target", string(id))
+	}
 	handOverShares(tx, id)
 	dropFromZones(tx, id)
 	dropQoSPolicies(tx, id)
@@ -66,8 +70,9 @@ func sweep(tx *state.Txn, id structs.ProjectID) {
 }
 
 // PurgeProject removes the resources of a project that no instance and no other project uses. That
-// includes the ports that an administrator has bound to a host.
+// includes the ports that an administrator has bound to a host, and the shares with the project.
 func PurgeProject(tx *state.Txn, id structs.ProjectID) {
+	dropShares(tx, "target", string(id))
 	if usageTable.Get(tx, string(id)) == nil {
 		return
 	}

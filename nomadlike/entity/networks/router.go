@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -211,10 +212,33 @@ func setGateway(tx *state.Txn, old *Router, spec *RouterSpec, now structs.Time) 
 		NetworkID: n.ID, DeviceID: string(v.ID), DeviceOwner: OwnerRouterGateway, FixedIPs: spec.External,
 		Status: PortActive, NoSecurity: true}}
 	p, err := createPort(tx, &gw, now)
-	if err == nil && len(p.FixedIPs) == 0 {
+	if err == nil && len(p.FixedIPs) == 0 && !settings.Reached(tx, fsm.FormatVersions) {
 		return errorf(ReasonBadRequest, "Bad router request: network %s has no subnet with free addresses", n.ID)
 	}
 	return err
+}
+
+// addressGateways gives an address of a new subnet to the gateways on its network that have none. It
+// skips routers with an interface that overlaps with the subnet.
+func addressGateways(tx *state.Txn, s *Subnet, now structs.Time) {
+	if !s.Serves(OwnerRouterGateway) || !settings.Reached(tx, fsm.FormatVersions) {
+		return
+	}
+	for _, old := range slices.Collect(portTable.Scan(tx, "router", string(s.NetworkID), OwnerRouterGateway)) {
+		v := GetRouter(tx, structs.RouterID(old.DeviceID))
+		if v == nil || len(old.FixedIPs) > 0 || checkOverlap(tx, v, s) != nil {
+			continue
+		}
+		a, ok := takeAddress(tx, s, derivedNumber(string(old.ID)))
+		if !ok {
+			return
+		}
+		p := old.Copy()
+		p.FixedIPs = []FixedIP{{s.ID, a}}
+		p.changed(now)
+		portTable.Put(tx, p)
+		touchRouter(tx, v, now)
+	}
 }
 
 // gatewayIsFree refuses to remove a gateway that floating IPs need.

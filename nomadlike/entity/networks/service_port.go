@@ -56,3 +56,12 @@ func updateServicePort(tx *state.Txn, n *Network, now structs.Time) {
 		portTable.Put(tx, p)
 	}
 }
+
+// renewServicePort replaces a service port that a user has deleted, because its subnets still need
+// one. It keeps the addresses, which guests have in their leases.
+func renewServicePort(tx *state.Txn, old *Port, now structs.Time) {
+	p := old.Copy()
+	p.Resource = Resource{ProjectID: old.ProjectID}
+	p.created(now)
+	portTable.Put(tx, p)
+}

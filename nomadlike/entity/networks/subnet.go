@@ -174,6 +174,7 @@ func createSubnet(tx *state.Txn, s *Subnet, now structs.Time) error {
 	}
 	resetFree(tx, s)
 	updateServicePort(tx, n, now)
+	addressGateways(tx, s, now)
 	touchNetwork(tx, n.ID, now)
 	return nil
 }

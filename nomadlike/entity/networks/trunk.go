@@ -160,7 +160,7 @@ func putTrunk(tx *state.Txn, v *Trunk, now structs.Time) error {
 			return err
 		}
 	case old.AdminDown && !slices.Equal(old.Subports, v.Subports):
-		return trunkDisabled(v.ID)
+		return TrunkDisabled(v.ID)
 	}
 	for _, s := range old.Subports {
 		if !slices.Contains(v.Subports, s) {
@@ -181,7 +181,8 @@ func putTrunk(tx *state.Txn, v *Trunk, now structs.Time) error {
 	return nil
 }
 
-func trunkDisabled(id structs.TrunkID) error {
+// TrunkDisabled returns the error for a change of a trunk with AdminDown.
+func TrunkDisabled(id structs.TrunkID) error {
 	return errorf(ReasonTrunkDisabled, "Trunk %s is currently disabled.", id)
 }
 
@@ -324,7 +325,7 @@ var TrunkDelete = fsm.RegisterOnce(639, "trunk-delete",
 		case v == nil:
 			return fsm.None{}, TrunkNotFound(r.ID)
 		case v.AdminDown:
-			return fsm.None{}, trunkDisabled(v.ID)
+			return fsm.None{}, TrunkDisabled(v.ID)
 		case GetPort(tx, v.PortID).Binding.Bound():
 			return fsm.None{}, errorf(ReasonTrunkInUse, "Trunk %s is currently in use: detach its port first.", v.ID)
 		}

@@ -69,6 +69,27 @@ type Piece struct {
 	Blob     BlobID `codec:"b,omitempty"` // "" if Size is 0
 	Size     int64  `codec:"s"`
 	Checksum string `codec:"c,omitempty"` // of a part, in the algorithm of its object
+	// Key is set if the blob is encrypted. Size is then that of the plain data.
+	Key []byte `codec:"k,omitempty" since:"18"`
+}
+
+// An encrypted blob is a series of packages. Each but the last has PackageSize bytes of data.
+const (
+	PackageSize     = 64 << 10
+	packageOverhead = 32
+)
+
+// EncryptedSize returns the size of an encrypted blob with so many bytes of data.
+func EncryptedSize(size int64) int64 {
+	return size + (size+PackageSize-1)/PackageSize*packageOverhead
+}
+
+// BlobSize returns the size of the piece's blob.
+func (p Piece) BlobSize() int64 {
+	if len(p.Key) > 0 {
+		return EncryptedSize(p.Size)
+	}
+	return p.Size
 }
 
 // Session lets one process of a server add blobs. Files are written before their record, so a file without one
@@ -142,7 +163,7 @@ func refer(tx *state.Txn, fresh bool, pieces ...Piece) error {
 			return Refuse(structs.KindUnavailable, "ServiceUnavailable",
 				"The upload was interrupted by a change of the cluster, and nothing was stored. Try again.")
 		default:
-			blobTable.Put(tx, &Blob{ID: p.Blob, Size: p.Size, References: 1})
+			blobTable.Put(tx, &Blob{ID: p.Blob, Size: p.BlobSize(), References: 1})
 		}
 	}
 	return nil

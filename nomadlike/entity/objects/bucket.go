@@ -23,6 +23,28 @@ type Bucket struct {
 	// Lifecycle is the document that Expiry is from. Clients compare it with the one that they have sent.
 	Lifecycle   string       `codec:"doc,omitempty"`
 	PublicBlock *PublicBlock `codec:"block,omitempty"`
+	Versioning  Versioning   `codec:"ver,omitempty" since:"18"`
+	Ownership   Ownership    `codec:"own,omitempty" since:"18"`
+	Encryption  *Encryption  `codec:"enc,omitempty" since:"18"`
+	// AccelerationOff says that a client has suspended the transfer acceleration, which is never on.
+	AccelerationOff bool `codec:"acc,omitempty" since:"18"`
+}
+
+// Ownership says which rights other projects can have in a bucket. The zero value works as ObjectWriter.
+type Ownership string
+
+// The values of S3's ownership controls.
+const (
+	ObjectWriter   Ownership = "ObjectWriter"         // a writer gets full control of its objects
+	OwnerPreferred Ownership = "BucketOwnerPreferred" // unless it hands them over
+	OwnerEnforced  Ownership = "BucketOwnerEnforced"  // no grant has an effect
+)
+
+// Encryption makes a bucket encrypt all new objects. Its fields need no enforcement: they are about keys of KMS
+// and of customers, which are always refused.
+type Encryption struct {
+	BucketKey bool   `codec:"k,omitempty"`
+	Blocked   string `codec:"b,omitempty"`
 }
 
 // PublicBlock restricts public access to a bucket and its objects. RefusePolicy and IgnorePolicy
@@ -54,6 +76,11 @@ type ExpiryRule struct {
 	Days       int          `codec:"d,omitempty"`
 	Date       structs.Time `codec:"at,omitempty"`
 	UploadDays int          `codec:"ud,omitempty"`
+	// A version is removed NoncurrentDays after it was superseded, unless it is among the KeepNoncurrent newest
+	// such versions of its key.
+	NoncurrentDays int  `codec:"nd,omitempty" since:"18"`
+	KeepNoncurrent int  `codec:"nk,omitempty" since:"18"`
+	LoneMarkers    bool `codec:"lm,omitempty" since:"18"` // removes delete markers that hide no version
 }
 
 // BucketRef names a bucket in a request. A missing bucket, or a later one of that name, is ErrNoBucket.
@@ -120,7 +147,7 @@ var BucketUpdate = fsm.RegisterOnce(544, "bucket-update", func(tx *state.Txn, b 
 	return fsm.None{}, nil
 }).Since(fsm.FormatAWS)
 
-// BucketDelete removes a bucket with its uploads. One that has objects is KindConflict.
+// BucketDelete removes a bucket with its uploads. One that has objects or versions is KindConflict.
 var BucketDelete = fsm.RegisterOnce(545, "bucket-delete", func(tx *state.Txn, ref *BucketRef) (fsm.None, error) {
 	b, err := ref.find(tx)
 	if err != nil {
@@ -128,6 +155,10 @@ var BucketDelete = fsm.RegisterOnce(545, "bucket-delete", func(tx *state.Txn, re
 	}
 	if objectTable.First(tx, "id", b.ID) != nil {
 		return fsm.None{}, Refuse(structs.KindConflict, "BucketNotEmpty", "The bucket you tried to delete is not empty")
+	}
+	if versionTable.First(tx, "id", b.ID) != nil {
+		return fsm.None{}, Refuse(structs.KindConflict, "BucketNotEmpty",
+			"The bucket you tried to delete is not empty. Delete its older versions and delete markers, too.")
 	}
 	for _, u := range slices.Collect(UploadsFrom(tx, b, "")) {
 		removeUpload(tx, b, u)

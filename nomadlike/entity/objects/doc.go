@@ -15,9 +15,10 @@ func Refuse(kind structs.Kind, code, format string, args ...any) error {
 
 // Errors of queries and commands.
 var (
-	ErrNoBucket = Refuse(structs.KindNotFound, "NoSuchBucket", "The specified bucket does not exist")
-	ErrNoKey    = Refuse(structs.KindNotFound, "NoSuchKey", "The specified key does not exist.")
-	ErrNoUpload = Refuse(structs.KindNotFound, "NoSuchUpload",
+	ErrNoBucket  = Refuse(structs.KindNotFound, "NoSuchBucket", "The specified bucket does not exist")
+	ErrNoKey     = Refuse(structs.KindNotFound, "NoSuchKey", "The specified key does not exist.")
+	ErrNoVersion = Refuse(structs.KindNotFound, "NoSuchVersion", "The specified version does not exist.")
+	ErrNoUpload  = Refuse(structs.KindNotFound, "NoSuchUpload",
 		"The specified upload does not exist. It may have been aborted or completed.")
 	ErrPrecondition = Refuse(structs.KindConflict, "PreconditionFailed",
 		"At least one of the pre-conditions you specified did not hold")

@@ -22,6 +22,8 @@ type Properties struct {
 	Headers []Pair  `codec:"h,omitempty"` // by their names in lower case
 	Tags    []Pair  `codec:"t,omitempty"`
 	Grants  []Grant `codec:"g,omitempty"`
+	// Encrypted says that each piece with data has a key. It never changes.
+	Encrypted bool `codec:"enc,omitempty" since:"18"`
 }
 
 // recordUnit is the number of bytes in a record that count as one more object.
@@ -43,7 +45,7 @@ func (p Properties) Excess(key string) int64 {
 	return int64(size / recordUnit)
 }
 
-// Object is data under a key.
+// Object is one version of the data under a key.
 type Object struct {
 	structs.Meta
 	Properties
@@ -55,6 +57,12 @@ type Object struct {
 	Checksum Checksum     `codec:"c"`
 	Pieces   []Piece      `codec:"p"`           // one, or one for each part
 	UploadID string       `codec:"u,omitempty"` // "" unless the data was uploaded in parts
+
+	// The state machine sets the following fields. They are zero for what was written before Versioning was set.
+	VersionID  string       `codec:"v,omitempty" since:"18"`   // "" for the null version
+	Sequence   int64        `codec:"seq,omitempty" since:"18"` // is greater for later versions
+	Superseded structs.Time `codec:"sup,omitempty" since:"18"` // 0 for the latest version of the key
+	Marker     bool         `codec:"dm,omitempty" since:"18"`  // a delete marker, which has no data
 }
 
 // Amount returns what the object counts in quotas. o may be nil.
@@ -97,19 +105,26 @@ type PutRequest struct {
 	Limits Limits    `codec:"l"`
 }
 
+// PutResult has the Object.VersionID of a new object.
+type PutResult struct {
+	VersionID string `codec:"v,omitempty"`
+}
+
 // UpdateRequest replaces the properties of an object. The error is structs.IsChanged unless it has the Index.
 type UpdateRequest struct {
 	Properties
-	Bucket BucketRef `codec:"b"`
-	Key    string    `codec:"k"`
-	Index  uint64    `codec:"i"`
-	Limits Limits    `codec:"l"`
+	Bucket  BucketRef `codec:"b"`
+	Key     string    `codec:"k"`
+	Index   uint64    `codec:"i"`
+	Limits  Limits    `codec:"l"`
+	Version string    `codec:"v,omitempty" since:"18"` // "" is the current one
 }
 
-// Deletion is an object to delete.
+// Deletion is an object to delete. In a bucket with Versioning it adds a delete marker, unless it names a Version.
 type Deletion struct {
-	Key string    `codec:"k"`
-	If  Condition `codec:"if"`
+	Key     string    `codec:"k"`
+	If      Condition `codec:"if"`
+	Version string    `codec:"v,omitempty" since:"18"`
 }
 
 // DeleteRequest removes objects. With a BucketIndex, the error is structs.IsChanged if the bucket has another.
@@ -117,14 +132,23 @@ type DeleteRequest struct {
 	Bucket      BucketRef  `codec:"b"`
 	BucketIndex uint64     `codec:"i,omitempty"`
 	Objects     []Deletion `codec:"o"`
+	// Delete markers need Now. Limits may be nil.
+	Now    structs.Time `codec:"at,omitempty" since:"18,drop"`
+	Limits *Limits      `codec:"l,omitempty" since:"18,drop"`
 }
 
 // DeleteResult has the positions in the request of the objects that have failed their condition.
 type DeleteResult struct {
 	Different []int `codec:"d,omitempty"`
 	Missing   []int `codec:"m,omitempty"`
+	// OverQuota has those whose delete marker a quota has refused.
+	OverQuota []int `codec:"q,omitempty"`
+	// Markers has for each position the version of the delete marker that was added or removed, or "". It is
+	// empty for a bucket without Versioning.
+	Markers []string `codec:"dm,omitempty"`
 }
 
+// objectTable has the current objects: the latest version of each key, unless that is a delete marker.
 var objectTable = state.NewTable("objects", func(o *Object) []string { return []string{o.BucketID, o.Key} }).Packed()
 
 // GetObject returns an object, or nil.
@@ -138,64 +162,55 @@ func ObjectsFrom(r state.Reader, b *Bucket, from string) iter.Seq[*Object] {
 
 var errChanged = structs.Changedf("The object has changed.")
 
-// unchanged returns an object if it has the ModifyIndex, or nil.
-func unchanged(r state.Reader, b BucketRef, key string, index uint64) *Object {
-	if o := objectTable.Get(r, b.ID, key); o != nil && o.ModifyIndex == index {
+// unchanged returns a version if it has the ModifyIndex, or nil.
+func unchanged(r state.Reader, b *Bucket, key, version string, index uint64) *Object {
+	if o := GetVersion(r, b, key, version); o != nil && o.ModifyIndex == index {
 		return o
 	}
 	return nil
 }
 
 // Put applies a PutRequest.
-var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest) (fsm.None, error) {
+var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest) (none PutResult, err error) {
 	b, err := r.Bucket.find(tx)
 	if err != nil {
-		return fsm.None{}, err
+		return none, err
 	}
 	o := r.Object
-	if r.Index != 0 && unchanged(tx, r.Bucket, o.Key, r.Index) == nil {
-		return fsm.None{}, errChanged
+	if r.Index != 0 && unchanged(tx, b, o.Key, "", r.Index) == nil {
+		return none, errChanged
 	}
 	if err := refer(tx, r.Fresh, o.Pieces...); err != nil {
-		return fsm.None{}, err
+		return none, err
 	}
-	more, err := replace(tx, b, &o, r.If)
-	if err != nil {
-		return fsm.None{}, err
+	current := GetObject(tx, b, o.Key)
+	if err := r.If.Check(current); err != nil {
+		return none, err
 	}
-	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, more)
+	more := addVersion(tx, b, &o, current)
+	return PutResult{o.VersionID}, r.Limits.charge(tx, b.ProjectID, more)
 }).Since(fsm.FormatAWS)
-
-// replace stores an object whose references are counted, and returns the growth of the usage.
-func replace(tx *state.Txn, b *Bucket, o *Object, c Condition) (Amount, error) {
-	old := GetObject(tx, b, o.Key)
-	if err := c.Check(old); err != nil {
-		return Amount{}, err
-	}
-	if old != nil {
-		release(tx, old.Pieces...)
-	}
-	o.BucketID = b.ID
-	objectTable.Put(tx, o)
-	return o.Amount().Minus(old.Amount()), nil
-}
 
 // Update applies an UpdateRequest.
 var Update = fsm.RegisterOnce(547, "object-update", func(tx *state.Txn, r *UpdateRequest) (fsm.None, error) {
 	b, err := r.Bucket.find(tx)
-	old := unchanged(tx, r.Bucket, r.Key, r.Index)
-	if err != nil || old == nil {
+	if err != nil {
+		return fsm.None{}, errChanged
+	}
+	old := unchanged(tx, b, r.Key, r.Version, r.Index)
+	if old == nil {
 		return fsm.None{}, errChanged
 	}
 	o := *old
 	o.Properties = r.Properties
-	objectTable.Put(tx, &o)
+	putRecord(tx, &o)
 	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, o.Amount().Minus(old.Amount()))
 }).Since(fsm.FormatAWS)
 
 // Delete applies a DeleteRequest.
-var Delete = fsm.RegisterOnce(548, "object-delete", func(tx *state.Txn, r *DeleteRequest) (DeleteResult, error) {
-	var result DeleteResult
+var Delete = fsm.RegisterOnce(548, "object-delete", deleteObjects).Since(fsm.FormatAWS)
+
+func deleteObjects(tx *state.Txn, r *DeleteRequest) (result DeleteResult, err error) {
 	b, err := r.Bucket.find(tx)
 	if err != nil {
 		return result, err
@@ -203,17 +218,30 @@ var Delete = fsm.RegisterOnce(548, "object-delete", func(tx *state.Txn, r *Delet
 	if r.BucketIndex != 0 && r.BucketIndex != b.ModifyIndex {
 		return result, structs.Changedf("The bucket has changed.")
 	}
+	if b.Versioning != "" {
+		result.Markers = make([]string, len(r.Objects))
+	}
 	for i, d := range r.Objects {
-		switch old := GetObject(tx, b, d.Key); {
+		switch old := GetVersion(tx, b, d.Key, d.Version); {
 		case old == nil && d.If.Check(old) != nil:
 			result.Missing = append(result.Missing, i)
 		case d.If.Check(old) != nil:
 			result.Different = append(result.Different, i)
+		case old == nil && d.If.Index != 0: // another request has deleted it
+		case b.Versioning != "" && d.Version == "":
+			if r.Now == 0 { // the proposer knew nothing of the versioning
+				return result, structs.Changedf("The bucket has changed.")
+			}
+			result.Markers[i] = addMarker(tx, b, &Object{Key: d.Key, Modified: r.Now, Marker: true}, old, r.Limits)
+			if result.Markers[i] == "" {
+				result.OverQuota = append(result.OverQuota, i)
+			}
 		case old != nil:
-			release(tx, old.Pieces...)
-			refund(tx, b.ProjectID, old.Amount())
-			objectTable.Delete(tx, b.ID, d.Key)
+			removeVersion(tx, b, old)
+			if old.Marker {
+				result.Markers[i] = d.Version
+			}
 		}
 	}
 	return result, nil
-}).Since(fsm.FormatAWS)
+}

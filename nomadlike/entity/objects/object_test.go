@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,6 +29,13 @@ func requireCounts(t *rapid.T, r state.Reader, b *Bucket, l Limits) {
 	for o := range objectTable.All(r) {
 		add(o.Amount(), o.Pieces...)
 	}
+	var markers int64 // may exceed the quota
+	for o := range versionTable.All(r) {
+		add(o.Amount(), o.Pieces...)
+		if o.Marker {
+			markers++
+		}
+	}
 	for u := range uploadTable.All(r) {
 		add(u.amount())
 	}
@@ -39,7 +47,7 @@ func requireCounts(t *rapid.T, r state.Reader, b *Bucket, l Limits) {
 	}
 	require.Equal(t, references, counted)
 	require.Equal(t, []Amount{used, used}, []Amount{Usage(r, b.ProjectID), Usage(r, Everyone)})
-	require.True(t, used.Objects <= l.Objects && used.Bytes <= l.Bytes, used)
+	require.True(t, used.Objects-markers <= l.Objects && used.Bytes <= l.Bytes, used)
 }
 
 // Many of the commands are refused, for a quota, a condition or a missing record.
@@ -65,19 +73,30 @@ func TestCountsFollowTheRecords(t *testing.T) {
 			r, key, number := m.Store.Snapshot(), fmt.Sprint(draw(3)), 1+draw(3)
 			ref, condition := UploadRef{b.Ref(), key, key}, Condition{Absent: draw(4) == 0}
 			properties := Properties{Tags: []Pair{{"k", strings.Repeat("v", draw(3)*recordUnit)}}}
-			o, u := GetObject(r, b, key), GetUpload(r, b, key, key)
+			b := cmp.Or(GetBucket(r, b.Name), b)
+			versions := []string{""}
+			for o := range VersionsFrom(r, b, key) {
+				versions = append(versions, b.VersionOf(o))
+			}
+			version := versions[draw(len(versions))]
+			o, u := GetVersion(r, b, key, version), GetUpload(r, b, key, key)
 			switch p, fresh := piece(); {
 			case GetBucket(r, b.Name) == nil:
 				require.NoError(t, fsmtest.Propose(m, BucketCreate, &BucketCreateRequest{*b, l}))
 			case draw(20) == 0:
 				_ = fsmtest.Propose(m, BucketDelete, new(b.Ref()))
+			case draw(15) == 14:
+				changed := *b
+				changed.Versioning = []Versioning{VersioningEnabled, VersioningSuspended}[draw(2)]
+				require.NoError(t, fsmtest.Propose(m, BucketUpdate, &changed))
 			case draw(4) == 0:
 				_ = fsmtest.Propose(m, Put, &PutRequest{Bucket: b.Ref(), Fresh: fresh, If: condition, Limits: l,
 					Object: Object{Properties: properties, Key: key, Size: p.Size, Pieces: []Piece{p}}})
 			case o != nil && draw(3) == 0:
-				_ = fsmtest.Propose(m, Update, &UpdateRequest{properties, b.Ref(), key, o.ModifyIndex, l})
-			case o != nil && draw(3) == 0:
-				_ = fsmtest.Propose(m, Delete, &DeleteRequest{Bucket: b.Ref(), Objects: []Deletion{{key, condition}}})
+				_ = fsmtest.Propose(m, Update, &UpdateRequest{properties, b.Ref(), key, o.ModifyIndex, l, version})
+			case draw(3) == 0:
+				_ = fsmtest.Propose(m, Delete, &DeleteRequest{Bucket: b.Ref(), Now: 1, Limits: &l,
+					Objects: []Deletion{{key, condition, version}}})
 			case u == nil:
 				_ = fsmtest.Propose(m, UploadCreate, &UploadCreateRequest{b.Ref(),
 					Upload{Properties: properties, Key: key, ID: key}, l})

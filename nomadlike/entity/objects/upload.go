@@ -33,6 +33,7 @@ type Part struct {
 	ETag     string       `codec:"e"`
 	Checksum Checksum     `codec:"c"`
 	Modified structs.Time `codec:"at"`
+	Key      []byte       `codec:"k,omitempty" since:"18"` // that of Piece
 }
 
 // Amount returns what the part counts in quotas. p may be nil.
@@ -43,7 +44,7 @@ func (p *Part) Amount() Amount {
 	return Amount{1, p.Size}
 }
 
-func (p *Part) piece() Piece { return Piece{Blob: p.Blob, Size: p.Size} }
+func (p *Part) piece() Piece { return Piece{Blob: p.Blob, Size: p.Size, Key: p.Key} }
 
 // UploadRef names an upload in a request. A missing one is ErrNoUpload.
 type UploadRef struct {
@@ -169,7 +170,7 @@ var PartPut = fsm.RegisterOnce(550, "object-part-put", func(tx *state.Txn, r *Pa
 // UploadComplete applies a CompleteRequest. It never adds to the usage, so no quota refuses it.
 var UploadComplete = fsm.RegisterOnce(551, "object-upload-complete", completeUpload).Since(fsm.FormatAWS)
 
-func completeUpload(tx *state.Txn, r *CompleteRequest) (none fsm.None, err error) {
+func completeUpload(tx *state.Txn, r *CompleteRequest) (none PutResult, err error) {
 	b, u, err := r.Upload.find(tx)
 	if err != nil || u.ModifyIndex != r.Index {
 		return none, structs.Changedf("The upload has changed.")
@@ -190,13 +191,14 @@ func completeUpload(tx *state.Txn, r *CompleteRequest) (none fsm.None, err error
 	if err := refer(tx, false, o.Pieces...); err != nil {
 		return none, err
 	}
-	more, err := replace(tx, b, o, r.If)
-	if err != nil {
+	current := GetObject(tx, b, o.Key)
+	if err := r.If.Check(current); err != nil {
 		return none, err
 	}
+	more := addVersion(tx, b, o, current)
 	refund(tx, b.ProjectID, Amount{}.Minus(more))
 	removeUpload(tx, b, u)
-	return none, nil
+	return PutResult{o.VersionID}, nil
 }
 
 // UploadAbort removes an upload with its parts.

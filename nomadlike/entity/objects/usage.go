@@ -7,8 +7,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// Limits are the quotas. A negative one is no limit. An upload and each of its parts count as an object,
-// and an object that was uploaded in parts counts as that many. Large records count as more: see Properties.Excess.
+// Limits are the quotas. A negative one is no limit. Each version, delete marker, upload and part counts as an
+// object, and an object that was uploaded in parts counts as that many.
+// Large records count as more: see Properties.Excess.
 type Limits struct {
 	ClusterObjects int64 `codec:"co"`
 	Buckets        int64 `codec:"b"` // this and the following are for each project

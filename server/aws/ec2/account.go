@@ -28,6 +28,11 @@ func limitText(limit int64) string {
 }
 
 func describeAccountAttributes(c *call, in *struct{ AttributeName []string }) (out accountAttributes, _ error) {
+	if len(in.AttributeName) == 0 || slices.Contains(in.AttributeName, "default-vpc") {
+		if err := provideDefaultVPC(c, false, func() bool { return true }); err != nil {
+			return out, err
+		}
+	}
 	r := c.state()
 	limits := networks.QuotaLimits(r, c.project)
 	all := []accountAttribute{

@@ -172,6 +172,9 @@ func (a *action) differs(note string) *action {
 
 // Notes returns how an action differs from AWS's, and the parameters that must have their default.
 func Notes(name string) string {
+	if ssmActions[name] != nil {
+		return "Of SSM. A parameter is the [name of an image](../aws.md#find-an-image-by-ssm)."
+	}
 	a := actions[name]
 	if a == nil {
 		return ""
@@ -195,7 +198,7 @@ func (a *action) route(o *Options) httpapi.Route {
 	route.Handler = func(r *httpapi.Request) (any, error) {
 		out, err := a.serve(o, r)
 		if err != nil {
-			return nil, a.translate(err)
+			return nil, preferMalformed(r.Opened.(url.Values), a.translate(err))
 		}
 		return encode(a.name, r.RequestID, out)
 	}

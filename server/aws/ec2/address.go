@@ -56,12 +56,10 @@ func viewAddress(c *call, f *networks.FloatingIP) addressView {
 type addressName struct{ AllocationID, PublicIP string }
 
 func (in addressName) find(c *call) (*networks.FloatingIP, error) {
-	switch {
-	case in.AllocationID == "" && in.PublicIP == "":
-		return nil, missing("AllocationId or PublicIp")
-	case in.AllocationID != "" && in.PublicIP != "":
-		return nil, combination("Give either AllocationId or PublicIp.")
-	case in.AllocationID != "":
+	if err := exactlyOne("AllocationId or PublicIp", in.AllocationID != "", in.PublicIP != ""); err != nil {
+		return nil, err
+	}
+	if in.AllocationID != "" {
 		return elasticIPs.find(c, in.AllocationID)
 	}
 	for _, f := range elasticIPs.list(c) {
@@ -73,7 +71,7 @@ func (in addressName) find(c *call) (*networks.FloatingIP, error) {
 }
 
 type allocateInput struct {
-	Domain                      string `only:"vpc|standard"`
+	Domain                      string `only:"vpc|standard" lacks:""`
 	PublicIpv4Pool              string `only:"amazon"`
 	Address, NetworkBorderGroup string
 	TagSpecification            tagSpecifications
@@ -174,8 +172,8 @@ func associateAddress(c *call, in *struct {
 }
 
 func disassociateAddress(c *call, in *struct{ AssociationID, PublicIP string }) (done, error) {
-	if (in.AssociationID == "") == (in.PublicIP == "") {
-		return done{}, combination("Give either AssociationId or PublicIp.")
+	if err := exactlyOne("AssociationId or PublicIp", in.AssociationID != "", in.PublicIP != ""); err != nil {
+		return done{}, err
 	}
 	for _, f := range elasticIPs.list(c) {
 		if f.Address.String() == in.PublicIP || f.PortID != "" && addressAssociationID(f) == in.AssociationID {
@@ -221,8 +219,9 @@ type addressAttributes struct {
 func describeAddressAttributes(c *call, in *struct {
 	listing
 	AllocationID []string
-	Attribute    string `only:"domain-name"`
+	Attribute    string `only:"domain-name" lacks:""`
 }) (out addressAttributes, err error) {
+	in.anyPageSize = true
 	out.Addresses, out.paged, err = describe(c, elasticIPs, in.AllocationID, in.listing,
 		func(_ *call, f *networks.FloatingIP) addressAttribute {
 			return addressAttribute{f.Address.String(), elasticIPs.id(f)}

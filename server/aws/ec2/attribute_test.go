@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
 func TestAmbiguousAndEmptyRequestsAreRefused(t *testing.T) {
@@ -18,6 +20,7 @@ func TestAmbiguousAndEmptyRequestsAreRefused(t *testing.T) {
 	c.no("InvalidInstanceID", "ModifyInstanceAttribute", "InstanceId", id, "GroupId.1", group)
 	c.no("InvalidInstanceID", "ModifyInstanceAttribute", "InstanceId", id, "SourceDestCheck.Value", "false")
 
+	authorize := "AuthorizeSecurityGroupIngress IpPermissions.1.IpProtocol -1 GroupId " + group + " "
 	instance := "ModifyInstanceAttribute InstanceId " + id
 	image := "ModifyImageAttribute ImageId " + c.putImage(func(img *images.Image) { img.ProjectID = c.member.Project })
 	for _, line := range []string{
@@ -30,6 +33,14 @@ func TestAmbiguousAndEmptyRequestsAreRefused(t *testing.T) {
 		"DeleteSecurityGroup GroupName other GroupId " + group,
 		"DeleteKeyPair KeyName other KeyPairId " + c.key("k"),
 		"CreateVolume Size 1 AvailabilityZone nova AvailabilityZoneId other",
+		"DeleteSecurityGroup Action DescribeSecurityGroups GroupId " + group,
+		"ReleaseAddress PublicIp 198.51.100.9 AllocationId eipalloc-00000001",
+		"CreateRoute DestinationCidrBlock 0.0.0.0/0 GatewayId local InstanceId " + id + " RouteTableId " + s.table,
+		authorize + "IpPermissions.1.IpRanges.1.CidrIp 10.0.0.0/8 IpPermissions.1.IpRanges.1.CidrIpv6 ::/0",
+		authorize + "IpPermissions.1.Groups.1.GroupName default IpPermissions.1.Groups.1.VpcId vpc-00000001",
+		"UpdateSecurityGroupRuleDescriptionsEgress IpPermissions.1.IpProtocol -1 GroupId " + group +
+			" IpPermissions.1.IpRanges.1.CidrIp 0.0.0.0/0 IpPermissions.1.IpRanges.1.Description a" +
+			" IpPermissions.1.IpRanges.2.CidrIp 0.0.0.0/0 IpPermissions.1.IpRanges.2.Description b",
 		"ModifyVpcAttribute VpcId " + s.vpc,
 		"ModifySubnetAttribute SubnetId " + s.public,
 		"ModifyInstanceMetadataOptions InstanceId " + id,
@@ -40,6 +51,89 @@ func TestAmbiguousAndEmptyRequestsAreRefused(t *testing.T) {
 	}
 	c.do("ModifyInstanceAttribute", "InstanceId", id, "Attribute", "disableApiStop", "Value", "true",
 		"DisableApiStop.Value", "true")
+}
+
+func TestRequestsAreNotDoneInPart(t *testing.T) {
+	c := newNetworked(t)
+	c.do("CreateLaunchTemplate", "LaunchTemplateName", "web")
+	id := c.running("LaunchTemplate.LaunchTemplateName", "web")
+	c.no("InvalidParameterValue", "DeleteTags", "ResourceId.1", id, "Tag.1.Key", "aws:ec2launchtemplate:id")
+	c.no("InvalidParameterValue", "ModifyInstanceAttribute", "InstanceId", id, "GroupId", "")
+	c.no("InvalidParameterValue", "RegisterImage", tagPairs("snapshot", "k", "v")...)
+	c.no("InvalidInstanceID.NotFound", "MonitorInstances", "InstanceId.1", id, "InstanceId.2", "i-0000ffff")
+	for range 2 {
+		_, err := c.o.Compute.CreateServerGroup(t.Context(), c.member.Caller,
+			compute.ServerGroupSpec{Name: "twin", Policy: instances.PolicyAntiAffinity})
+		require.NoError(t, err)
+	}
+	c.no("InvalidParameterValue", "DeletePlacementGroup", "GroupName", "twin")
+}
+
+func TestValuesThatHoldCanBeWritten(t *testing.T) {
+	c := newNetworked(t)
+	s := c.newStack()
+	id := c.running("SubnetId", s.public, "UserData", "YQ==", "CreditSpecification.CpuCredits", "standard",
+		"CpuOptions.CoreCount", "1", "CpuOptions.ThreadsPerCore", "1")
+	before := c.do("DescribeInstances")
+	eni := before.first("networkInterfaceId")
+	for name := range new(instanceAttributes).isSet() {
+		r := c.do("DescribeInstanceAttribute", "InstanceId", id, "Attribute", name)
+		pairs, structured := map[string][]string{
+			"groupSet":       {"GroupId.1", r.first("groupId")},
+			"enclaveOptions": {"EnclaveOptions.Enabled", r.first("enabled")},
+			"blockDeviceMapping": {"BlockDeviceMapping.1.DeviceName", r.first("deviceName"),
+				"BlockDeviceMapping.1.Ebs.DeleteOnTermination", r.first("deleteOnTermination")},
+		}[name]
+		if !structured {
+			pairs = []string{"Attribute", name, "Value", r.first("value")}
+		}
+		c.do("ModifyInstanceAttribute", append(pairs, "InstanceId", id)...)
+	}
+	c.no("UnsupportedOperation", "ModifyInstanceAttribute", "InstanceId", id, "Kernel.Value", "aki-00000001")
+	c.no("UnsupportedOperation", "RunInstances", c.runPairs("CpuOptions.CoreCount", "2")...)
+	c.do("ModifyNetworkInterfaceAttribute", "NetworkInterfaceId", eni, "AssociatePublicIpAddress", "false")
+	c.do("AssignPrivateIpAddresses", "NetworkInterfaceId", eni, "PrivateIpAddress.1", before.first("privateIpAddress"))
+	_, was, _ := strings.Cut(before.body, "</requestId>")
+	require.Contains(t, c.do("DescribeInstances").body, was)
+
+	route := func(destination string, target ...string) []string {
+		return append(target, "RouteTableId", s.table, "DestinationCidrBlock", destination)
+	}
+	c.do("ReplaceRoute", route("10.0.0.0/16", "LocalTarget", "true")...)
+	c.no("InvalidParameterValue", "ReplaceRoute", route("0.0.0.0/0", "LocalTarget", "true")...)
+	c.no("InvalidParameterValue", "DeleteRoute", route("10.0.0.0/16")...)
+	c.no("InvalidRoute.NotFound", "DeleteRoute", route("10.0.7.0/24")...)
+	c.do("CreateRoute", route("192.168.0.0/16", "InstanceId", id, "NetworkInterfaceId", eni)...)
+}
+
+// AWS refuses these, but a release has carried them out.
+func TestLenientRequestsKeepWorking(t *testing.T) {
+	c := newNetworked(t)
+	c.do("CreateSecurityGroup", "GroupName", "a<b>", "GroupDescription", "a<b>")
+	c.do("CreateLaunchTemplate", "LaunchTemplateName", "web", "LaunchTemplateData.ImageId", "moon")
+	eni := c.do("CreateNetworkInterface", "SubnetId", c.newStack().public).first("networkInterfaceId")
+	c.running("NetworkInterface.1.NetworkInterfaceId", eni, "NetworkInterface.1.DeleteOnTermination", "true")
+}
+
+func TestMonitoringReadsBack(t *testing.T) {
+	c := newNetworked(t)
+	first, second := c.running("Monitoring.Enabled", "true"), c.running("ClientToken", "kept")
+	monitored := []string{"Filter.1.Name", "monitoring-state", "Filter.1.Value.1", "enabled"}
+	require.Equal(t, []string{first}, c.do("DescribeInstances", monitored...).all("instanceId"))
+	c.do("UnmonitorInstances", "InstanceId.1", first)
+	c.do("MonitorInstances", "InstanceId.1", second)
+	require.Equal(t, []string{"kept"}, c.do("DescribeInstances", monitored...).all("clientToken"))
+}
+
+func TestFiltersOfAbsentValues(t *testing.T) {
+	c := newNetworked(t)
+	c.running()
+	for filter, want := range map[[2]string]int{{"outpost-arn", "*"}: 0, {"key-name", "*"}: 0, {"key-name", ""}: 1,
+		{"operator.managed", "false"}: 1, {"operator.managed", "true"}: 0,
+		{"network-interface.addresses.association.public-ip", "198.*"}: 1} {
+		r := c.do("DescribeInstances", "Filter.1.Name", filter[0], "Filter.1.Value.1", filter[1])
+		require.Len(t, r.all("instanceId"), want, filter)
+	}
 }
 
 func TestElasticIPLeavesAnUnassignedAddress(t *testing.T) {

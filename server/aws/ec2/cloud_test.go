@@ -79,11 +79,16 @@ func (c *cloud) signed(u awstest.User, service, action string, pairs ...string) 
 	for i := 0; i < len(pairs); i += 2 {
 		form.Add(pairs[i], pairs[i+1])
 	}
-	r, err := http.NewRequestWithContext(c.t.Context(), http.MethodPost, c.Endpoint, strings.NewReader(form.Encode()))
+	return c.signedBody(u, service, form.Encode(),
+		http.Header{"Content-Type": {"application/x-www-form-urlencoded; charset=utf-8"}})
+}
+
+func (c *cloud) signedBody(u awstest.User, service, body string, header http.Header) *http.Request {
+	r, err := http.NewRequestWithContext(c.t.Context(), http.MethodPost, c.Endpoint, strings.NewReader(body))
 	require.NoError(c.t, err)
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
+	r.Header = header
 	require.NoError(c.t, v4.NewSigner().SignHTTP(c.t.Context(), sdk.Credentials{AccessKeyID: u.Access,
-		SecretAccessKey: u.Secret}, r, awssign.Hash([]byte(form.Encode())), service, "any-region-1", c.Now()))
+		SecretAccessKey: u.Secret}, r, awssign.Hash([]byte(body)), service, "any-region-1", c.Now()))
 	return r
 }
 

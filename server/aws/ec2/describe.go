@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"reflect"
@@ -14,6 +15,9 @@ type listing struct {
 	Filter     []filter
 	MaxResults *int
 	NextToken  string
+
+	IncludeManagedResources bool // no service manages resources
+	anyPageSize             bool // for the actions whose MaxResults is not from 5 to 1000
 }
 
 type filter struct {
@@ -42,10 +46,22 @@ func describe[T, V any](c *call, k *kind[T], ids []string, l listing, view func(
 	if err != nil {
 		return nil, paged{}, err
 	}
-	if len(ids) == 0 {
-		all = k.list(c)
+	list := func() ([]V, paged, error) {
+		if len(ids) == 0 {
+			all = k.list(c)
+		}
+		return page(l, all, k.id, func(v *T) V { return view(c, v) })
 	}
-	return page(l, all, k.id, func(v *T) V { return view(c, v) })
+	if k.ofDefaultVPC && len(ids) == 0 {
+		err := provideDefaultVPC(c, l.asksForDefault(), func() bool {
+			views, _, _ := list() // the call below returns the error
+			return len(views) > 0
+		})
+		if err != nil {
+			return nil, paged{}, err
+		}
+	}
+	return list()
 }
 
 // page sorts items by their keys, and returns the views of those that pass the filters. The filters are the
@@ -56,8 +72,8 @@ func page[T, V any](l listing, items []T, key func(T) string, view func(T) V) (v
 	if err != nil {
 		return nil, p, err
 	}
-	if l.MaxResults != nil && (*l.MaxResults < 5 || *l.MaxResults > 1000) {
-		return nil, p, invalid("Invalid value %d for MaxResults (want 5 to 1000).", *l.MaxResults)
+	if n := *cmp.Or(l.MaxResults, new(5)); n < 1 || (!l.anyPageSize && (n < 5 || n > 1000)) {
+		return nil, p, invalid("Invalid value %d for MaxResults (want 5 to 1000).", n)
 	}
 	token, err := base64.RawURLEncoding.DecodeString(l.NextToken)
 	after, ok := strings.CutPrefix(string(token), "after ")
@@ -112,12 +128,18 @@ func (l listing) compile(t reflect.Type) (func(reflect.Value) bool, error) {
 			})
 			continue
 		}
+		// A wildcard does not match a value that the resource lacks.
+		has := func(text string) bool { return matches(text) && (text != "" || slices.Contains(f.Value, "")) }
+		if value, ok := fixedFilter(t, f.Name); ok {
+			tests = append(tests, func(reflect.Value) bool { return has(value) })
+			continue
+		}
 		paths := filterPaths(t, f.Name)
 		if len(paths) == 0 {
 			return nil, invalid("The filter '%s' is invalid", f.Name)
 		}
 		tests = append(tests, func(v reflect.Value) bool {
-			return slices.ContainsFunc(paths, func(path []int) bool { return anyAt(v, path, matches) })
+			return slices.ContainsFunc(paths, func(path []int) bool { return anyAt(v, path, matches, has) })
 		})
 	}
 	return func(v reflect.Value) bool {
@@ -152,20 +174,23 @@ func filterPaths(t reflect.Type, name string) (paths [][]int) {
 	return paths
 }
 
-// anyAt reports whether one of the values at a path matches.
-func anyAt(v reflect.Value, path []int, matches func(string) bool) bool {
+// anyAt reports whether one of the values at a path matches. Fields that are left out if empty use has.
+func anyAt(v reflect.Value, path []int, matches, has func(string) bool) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return !v.IsNil() && anyAt(v.Elem(), path, matches)
+		return !v.IsNil() && anyAt(v.Elem(), path, matches, has)
 	case reflect.Slice:
 		for i := range v.Len() {
-			if anyAt(v.Index(i), path, matches) {
+			if anyAt(v.Index(i), path, matches, has) {
 				return true
 			}
 		}
 		return false
 	case reflect.Struct:
-		return anyAt(v.Field(path[0]), path[1:], matches)
+		if strings.HasSuffix(v.Type().Field(path[0]).Tag.Get("xml"), ",omitempty") {
+			matches = has
+		}
+		return anyAt(v.Field(path[0]), path[1:], matches, has)
 	}
 	return matches(fmt.Sprint(v))
 }

@@ -74,7 +74,7 @@ var dhcpKeys = map[string]struct {
 
 type createDHCPInput struct {
 	DhcpConfiguration []struct {
-		Key   string   `form:",required"`
+		Key   string   `form:",required" lacks:"ipv6-address-preferred-lease-time"`
 		Value []string `form:",required"`
 	} `form:",required"`
 	TagSpecification tagSpecifications
@@ -89,7 +89,7 @@ func createDHCP(c *call, in *createDHCPInput) ([]string, error) {
 		}
 		switch key, known := dhcpKeys[given.Key]; {
 		case !known:
-			return nil, unsupported("The DHCP option %q is not supported (want one of %s).", given.Key,
+			return nil, invalid("Invalid DHCP option %q (want one of %s).", given.Key,
 				strings.Join(slices.Sorted(maps.Keys(dhcpKeys)), ", "))
 		case slices.ContainsFunc(o.Given, func(s ec2s.DHCPSetting) bool { return s.Key == given.Key }):
 			return nil, invalid("The DHCP option %s is given twice.", given.Key)

@@ -2,10 +2,12 @@ package ec2
 
 import (
 	"cmp"
+	"encoding/binary"
 	"encoding/xml"
 	"errors"
 	"net/http"
 	"regexp"
+	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -33,6 +35,26 @@ func combination(format string, args ...any) error {
 
 func unsupported(format string, args ...any) error {
 	return refuse("UnsupportedOperation", format, args...)
+}
+
+// codeOf returns the code of a refusal, or "".
+func codeOf(err error) string {
+	if e := new(httpapi.StatusError); errors.As(err, &e) {
+		return e.Reason
+	}
+	return ""
+}
+
+// exactlyOne refuses a request that gives none or several of some parameters, whose names are "A or B".
+func exactlyOne(names string, given ...bool) error {
+	first := slices.Index(given, true)
+	switch {
+	case first < 0:
+		return missing(names)
+	case slices.Contains(given[first+1:], true):
+		return combination("Give only one of these parameters: %s.", names)
+	}
+	return nil
 }
 
 // usualCodes are the codes for the errors of services, unless the action or the error has another.
@@ -78,27 +100,33 @@ var signatureCodes = map[string]struct {
 	aws.Throttled:  {http.StatusServiceUnavailable, "RequestLimitExceeded"},
 }
 
-// faults is the error format of EC2, or of STS and IAM.
-type faults struct{ sts bool }
+// protocol is the error format of a service of AWS. It implements httpapi.Errors.
+type protocol int
 
-func (faults) Status(kind structs.Kind) int {
+const (
+	ec2Protocol protocol = iota
+	queryProtocol
+	jsonProtocol
+	cborProtocol
+)
+
+func (protocol) Status(kind structs.Kind) int {
 	if kind == structs.KindBusy || kind == structs.KindConflict { // a conflict is one that every retry has met
 		return http.StatusServiceUnavailable
 	}
 	return 0
 }
 
-func (e faults) Body(f *httpapi.Fault, h http.Header) any {
+func (p protocol) Body(f *httpapi.Fault, h http.Header) any {
 	type detail struct {
 		Type          string `xml:",omitempty"`
 		Code, Message string
 	}
 	d := detail{Code: f.Reason, Message: f.Message}
-	var own *httpapi.StatusError
 	switch known, ok := signatureCodes[f.Reason]; {
-	case ok && !e.sts:
+	case ok && p == ec2Protocol:
 		f.Status, d.Code = known.status, known.code
-	case errors.As(f.Cause, &own) && d.Code != "":
+	case codeOf(f.Cause) != "":
 	case f.Kind == structs.KindBusy:
 		d.Code = "RequestLimitExceeded"
 	default:
@@ -111,7 +139,16 @@ func (e faults) Body(f *httpapi.Fault, h http.Header) any {
 		Error     detail   `xml:"Errors>Error"`
 		RequestID string
 	}{Error: d, RequestID: f.RequestID}
-	if e.sts {
+	switch p {
+	case jsonProtocol:
+		h.Set("Content-Type", ssmType)
+		h.Set("X-Amzn-Errortype", d.Code)
+		return map[string]string{"__type": d.Code, "message": d.Message}
+	case cborProtocol:
+		h.Set("Content-Type", "application/cbor")
+		h.Set("Smithy-Protocol", "rpc-v2-cbor")
+		return cborError(d.Code, d.Message)
+	case queryProtocol:
 		d.Type = "Sender"
 		envelope = struct {
 			XMLName   xml.Name `xml:"ErrorResponse"`
@@ -122,4 +159,15 @@ func (e faults) Body(f *httpapi.Fault, h http.Header) any {
 	h.Set("Content-Type", xmlType)
 	body, _ := xml.Marshal(envelope) // of strings
 	return append([]byte(xml.Header), body...)
+}
+
+// cborError returns the only CBOR that Kilonova writes: a map of two texts.
+func cborError(code, message string) []byte {
+	const mapOfTwo, textWithLength32 = 0xa2, 0x7a
+	body := []byte{mapOfTwo}
+	for _, text := range []string{"__type", code, "message", message} {
+		body = binary.BigEndian.AppendUint32(append(body, textWithLength32), uint32(len(text)))
+		body = append(body, text...)
+	}
+	return body
 }

@@ -15,12 +15,14 @@ import (
 // has no field for. A field's parameter is its name with ID as Id, in any case, or the name in its tag:
 //
 //	Keys    []string `form:"Key,required"`
-//	Tenancy string   `only:"default"`
+//	Tenancy string   `only:"default" lacks:"dedicated|host"`
 //
-// The tag only lists, separated by |, the values of a parameter that is accepted but not supported. Fields
-// are strings, numbers, booleans, structs, and slices of them. A pointer stays nil without its parameter.
+// The tag only lists, separated by |, the values of a parameter that is accepted but not supported. The tag lacks
+// lists AWS's other values, unless it takes any. These are refused as unsupported if the form has no other fault.
+// Fields are strings, numbers, booleans, structs, and slices of them. A pointer stays nil without its parameter.
 func decodeForm(params url.Values, into any) error {
-	root := &node{}
+	var lacking error
+	root := &node{lacking: &lacking}
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		n, parts := root, strings.SplitN(name, ".", maxDepth+1)
 		for i, part := range parts {
@@ -29,7 +31,7 @@ func decodeForm(params url.Values, into any) error {
 				if n.children == nil {
 					n.children = map[string]*node{}
 				}
-				n.children[part] = &node{name: strings.Join(parts[:i+1], ".")}
+				n.children[part] = &node{name: strings.Join(parts[:i+1], "."), lacking: &lacking}
 			}
 			n = n.children[part]
 		}
@@ -40,7 +42,8 @@ func decodeForm(params url.Values, into any) error {
 			return invalid("The parameter %s has a control character, or is not in UTF-8.", name)
 		}
 	}
-	return root.fill(reflect.ValueOf(into).Elem())
+	err := root.fill(reflect.ValueOf(into).Elem())
+	return cmp.Or(err, lacking)
 }
 
 // maxDepth is more parts than the name of any parameter has.
@@ -60,6 +63,7 @@ type node struct {
 	value    string
 	set      bool
 	children map[string]*node // by the next part in lower case
+	lacking  *error           // the first value of the whole form that is not supported
 }
 
 func (n *node) unknown() error {
@@ -125,13 +129,35 @@ func (n *node) fillFields(v reflect.Value) error {
 		if child == nil {
 			continue
 		}
-		if only, ok := f.Tag.Lookup("only"); ok && !slices.ContainsFunc(strings.Split(only, "|"),
-			func(value string) bool { return strings.EqualFold(value, child.value) }) {
-			return unsupported("The value %q for %s is not supported (want %q).", child.value, child.name, only)
-		}
 		if err := child.fill(v.FieldByIndex(f.Index)); err != nil {
 			return err
 		}
+		if err := child.checkSupport(f.Tag); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkSupport applies the tags only and lacks.
+func (n *node) checkSupport(tag reflect.StructTag) error {
+	isAmong := func(values string) bool {
+		return slices.ContainsFunc(strings.Split(values, "|"),
+			func(v string) bool { return strings.EqualFold(v, n.value) })
+	}
+	only, fixed := tag.Lookup("only")
+	lacks, enumerated := tag.Lookup("lacks")
+	switch {
+	case (!fixed && !enumerated) || (fixed && isAmong(only)):
+	case !enumerated || (n.value != "" && isAmong(lacks)):
+		want := "another"
+		if fixed {
+			want = strconv.Quote(only)
+		}
+		*n.lacking = cmp.Or(*n.lacking,
+			unsupported("The value %q for %s is not supported (want %s).", n.value, n.name, want))
+	case fixed:
+		return invalid("Invalid value %q for %s (want %q).", n.value, n.name, only)
 	}
 	return nil
 }

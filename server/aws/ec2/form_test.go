@@ -1,22 +1,12 @@
 package ec2
 
 import (
-	"errors"
 	"net/url"
 	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
-
-func codeOf(err error) string {
-	if e := new(httpapi.StatusError); errors.As(err, &e) {
-		return e.Reason
-	}
-	return ""
-}
 
 func TestForm(t *testing.T) {
 	t.Parallel()

@@ -145,7 +145,6 @@ type imageView struct {
 	State          string         `xml:"imageState" filter:"state"`
 	Reason         *imageReason   `xml:"stateReason"`
 	Owner          string         `xml:"imageOwnerId" filter:"owner-id"`
-	OwnerAlias     string         `xml:"-" filter:"owner-alias"`
 	CreationDate   string         `xml:"creationDate" filter:"creation-date"`
 	Public         bool           `xml:"isPublic" filter:"is-public"`
 	Type           string         `xml:"imageType" filter:"image-type"`
@@ -153,6 +152,7 @@ type imageView struct {
 	SRIOV          string         `xml:"sriovNetSupport,omitempty" filter:"sriov-net-support"`
 	SourceInstance string         `xml:"sourceInstanceId,omitempty" filter:"source-instance-id"`
 	SourceImage    string         `xml:"sourceImageId,omitempty" filter:"source-image-id"`
+	SourceRegion   string         `xml:"sourceImageRegion,omitempty" filter:"source-image-region"`
 	Mappings       []imageMapping `xml:"blockDeviceMapping>item"`
 	guestSystem
 	tagged
@@ -160,13 +160,17 @@ type imageView struct {
 
 func viewImage(c *call, img *images.Image) imageView {
 	owner, known := ec2s.AccountID(img.ProjectID), ec2s.GetImage(c.state(), img.ID)
-	return imageView{ID: amis.id(img), Name: img.Name, Description: img.Properties["description"],
+	v := imageView{ID: amis.id(img), Name: img.Name, Description: img.Properties["description"],
 		Location: owner + "/" + img.Name, State: imageState(c, img), Owner: owner, Type: "machine",
 		CreationDate: timestamp(img.CreatedAt), Public: img.Visibility == "public", ENA: known.ENA, SRIOV: known.SRIOV,
 		SourceInstance: known.SourceInstance, SourceImage: shortID("ami", known.SourceImage),
 		Mappings: viewImageMappings(c, img), Reason: imageFailure(c, img),
 		guestSystem: viewGuestSystem(img.Properties, imageDisks(c, img)[0].Device, bootsLocally(img)),
 		tagged:      amis.tagsOf(c, img)}
+	if v.SourceImage != "" {
+		v.SourceRegion = c.Region
+	}
+	return v
 }
 
 type describeImagesInput struct {
@@ -254,6 +258,7 @@ func deregisterImage(c *call, in *struct {
 func init() {
 	read("DescribeImages", image.RuleList, describeImages).
 		differs("Community images, and shared ones that the project has not accepted in the Image service, are " +
-			"listed only by id, `Owner` or `ExecutableBy`. No owner has an alias.")
+			"listed only by id, `Owner` or `ExecutableBy`. No owner has an alias. The root mapping of an " +
+			"uploaded or imported image has no `SnapshotId`, because its data is no snapshot.")
 	write("DeregisterImage", image.RuleDelete, deregisterImage)
 }

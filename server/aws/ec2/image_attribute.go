@@ -37,6 +37,8 @@ func describeImageAttribute(c *call, in *struct {
 	switch {
 	case ok:
 		out.value = textAttribute{text}
+	case in.Attribute == "deregistrationProtection":
+		out.value = textAttribute{map[bool]string{true: "enabled-without-cooldown", false: "disabled"}[img.Protected]}
 	case in.Attribute == "blockDeviceMapping":
 		out.value = itemList[imageMapping]{v.Mappings}
 	case in.Attribute == "launchPermission":
@@ -57,11 +59,12 @@ func describeImageAttribute(c *call, in *struct {
 }
 
 type modifyImageInput struct {
-	ImageID                         string `form:",required"`
-	Description                     *textAttribute
-	LaunchPermission                struct{ Add, Remove []launchPermission }
-	Attribute, Value, OperationType string
-	UserID, UserGroup               []string
+	ImageID              string `form:",required"`
+	Description          *textAttribute
+	LaunchPermission     struct{ Add, Remove []launchPermission }
+	Attribute            string `lacks:"imdsSupport|productCodes"`
+	Value, OperationType string
+	UserID, UserGroup    []string
 }
 
 // normalize turns the older form of the parameters into Description and LaunchPermission.
@@ -95,6 +98,8 @@ func (in modifyImageInput) normalize() (*modifyImageInput, error) {
 		switch {
 		case added && removed:
 			return nil, combination("The permission for %s is both added and removed.", p.Group+p.UserID)
+		case !added && !removed && in.OperationType != "":
+			return nil, invalid("Invalid OperationType %q (want add or remove).", in.OperationType)
 		case !added && !removed:
 			return nil, missing("OperationType")
 		}

@@ -60,6 +60,7 @@ func showImageID[In any](_ *call, _ *In, ids []string) (imageMade, error) {
 type createImageInput struct {
 	newImageInput
 	InstanceID         string `form:",required"`
+	SnapshotLocation   string `only:"regional" lacks:"local"`
 	NoReboot           bool
 	BlockDeviceMapping []mappingInput
 }
@@ -106,12 +107,14 @@ func listDisks(img *images.Image, all []ec2s.Disk) {
 
 type registerImageInput struct {
 	newImageInput
-	ImageLocation, RootDeviceName, Architecture, BootMode string
-	BlockDeviceMapping                                    []mappingInput
-	EnaSupport                                            bool
-	SriovNetSupport                                       string `only:"simple|"`
-	VirtualizationType                                    string `only:"hvm"`
-	KernelID, RamdiskID                                   string `only:""`
+	ImageLocation, RootDeviceName, BootMode string
+	Architecture                            string `lacks:"x86_64_mac|arm64_mac"`
+	TpmSupport, ImdsSupport                 string `only:"" lacks:"v2.0"`
+	BlockDeviceMapping                      []mappingInput
+	EnaSupport                              bool
+	SriovNetSupport                         string `only:"simple|" lacks:""`
+	VirtualizationType                      string `only:"hvm" lacks:"paravirtual"`
+	KernelID, RamdiskID                     string `only:""`
 }
 
 // imageArchitectures has the names that images have for those of EC2.
@@ -134,6 +137,7 @@ func (in *registerImageInput) properties() (map[string]string, error) {
 
 func registerImage(c *call, in *registerImageInput) ([]string, error) {
 	properties, err := in.properties()
+	err = cmp.Or(err, in.TagSpecification.check("image")) // it makes no snapshot
 	if err == nil && in.ImageLocation != "" {
 		return registerBundle(c, in, properties)
 	}

@@ -35,7 +35,8 @@ type userBucket struct {
 
 type diskContainer struct {
 	Description string // the task has its own
-	Format, URL string
+	Format      string `lacks:"ova"`
+	URL         string
 	UserBucket  userBucket
 	DeviceName  string `only:"/dev/sda1|/dev/sda|/dev/xvda|/dev/vda"`
 }
@@ -51,7 +52,7 @@ func (d diskContainer) task(kind, description string) (ec2s.Import, error) {
 		return ec2s.Import{}, invalid("Invalid Url (want s3://BUCKET/KEY, or UserBucket instead).")
 	}
 	if format != "" && !slices.Contains(importFormats, format) {
-		return ec2s.Import{}, unsupported("The Format %q is not supported (want one of %v).", d.Format, importFormats)
+		return ec2s.Import{}, invalid("Invalid Format %q (want one of %v).", d.Format, importFormats)
 	}
 	return ec2s.Import{Kind: kind, Description: cmp.Or(description, d.Description), Format: format,
 		Source: images.ObjectSource{Bucket: from.S3Bucket, Key: from.S3Key}}, nil
@@ -134,8 +135,8 @@ type importImageInput struct {
 	importInput
 	DiskContainer          []diskContainer `form:",required"`
 	Architecture, BootMode string
-	Platform               string `only:"Linux|Windows"`
-	LicenseType            string `only:"BYOL"`
+	Platform               string `only:"Linux|Windows" lacks:""`
+	LicenseType            string `only:"BYOL" lacks:"AWS"`
 }
 
 func importImage(c *call, in *importImageInput) ([]string, error) {
@@ -211,10 +212,13 @@ func viewDiskDetail(i *ec2s.Import) diskDetail {
 }
 
 type imageImportView struct {
-	ID          string       `xml:"importTaskId"`
-	ImageID     string       `xml:"imageId,omitempty"`
-	Description string       `xml:"description,omitempty"`
-	Disks       []diskDetail `xml:"snapshotDetailSet>item" filter:"-"`
+	ID           string       `xml:"importTaskId"`
+	ImageID      string       `xml:"imageId,omitempty"`
+	Description  string       `xml:"description,omitempty"`
+	Architecture string       `xml:"architecture,omitempty"`
+	Platform     string       `xml:"platform,omitempty"`
+	Encrypted    bool         `xml:"encrypted"`
+	Disks        []diskDetail `xml:"snapshotDetailSet>item" filter:"-"`
 	importState
 	tagged
 }
@@ -222,6 +226,12 @@ type imageImportView struct {
 func viewImageImport(c *call, i *ec2s.Import) imageImportView {
 	v := imageImportView{ID: imageImports.id(i), Description: i.Description, Disks: []diskDetail{viewDiskDetail(i)},
 		importState: stateOfImport(i), tagged: imageImports.tagsOf(c, i)}
+	if img := images.GetImage(c.state(), i.ImageID); img != nil && seesImage(c, img) {
+		v.Architecture, v.Platform = ec2s.Architecture(img.Properties), "Linux"
+		if img.Properties["os_type"] == "windows" {
+			v.Platform = "Windows"
+		}
+	}
 	if v.Status == "completed" {
 		v.ImageID = shortID("ami", i.ImageID)
 	}

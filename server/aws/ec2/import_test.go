@@ -19,7 +19,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/aws/ec2/bundle"
@@ -37,7 +36,7 @@ func newImporting(t *testing.T) importing {
 	var engine sync.WaitGroup
 	engine.Go(func() { image.NewImports(image.Options{Objects: c.o.OpenImport}).Run(t.Context(), c.Core) })
 	t.Cleanup(engine.Wait)
-	require.NoError(t, c.o.Objects.CreateBucket(t.Context(), c.member.Caller, "disks", objects.Properties{}))
+	require.NoError(t, c.o.Objects.CreateBucket(t.Context(), c.member.Caller, "disks", s3.NewBucket{}))
 	return c
 }
 

@@ -106,15 +106,22 @@ type instanceView struct {
 	Threads     int                 `xml:"cpuOptions>threadsPerCore"`
 	Mappings    []instanceMapping   `xml:"blockDeviceMapping>item"`
 	Metadata    metadataOptionsView `xml:"metadataOptions"`
+	Monitoring  string              `xml:"monitoring>state" filter:"monitoring-state"`
+	BootedBy    string              `xml:"currentInstanceBootMode,omitempty" filter:"current-instance-boot-mode"`
 
 	// Features that no instance has.
-	Monitoring   string `xml:"monitoring>state" filter:"monitoring-state"`
-	EBSOptimized bool   `xml:"ebsOptimized" filter:"ebs-optimized"`
-	ENA          bool   `xml:"enaSupport" filter:"ena-support"`
-	Hibernation  bool   `xml:"hibernationOptions>configured" filter:"hibernation-options.configured"`
-	Enclave      bool   `xml:"enclaveOptions>enabled" filter:"enclave-options.enabled"`
-	AutoRecovery string `xml:"maintenanceOptions>autoRecovery" filter:"maintenance-options.auto-recovery"`
-	Absent       []bool `xml:"-" filter:"instance-lifecycle,iam-instance-profile.arn,spot-instance-request-id"`
+	EBSOptimized bool     `xml:"ebsOptimized" filter:"ebs-optimized"`
+	ENA          bool     `xml:"enaSupport" filter:"ena-support"`
+	Hibernation  bool     `xml:"hibernationOptions>configured" filter:"hibernation-options.configured"`
+	Enclave      bool     `xml:"enclaveOptions>enabled" filter:"enclave-options.enabled"`
+	AutoRecovery string   `xml:"maintenanceOptions>autoRecovery" filter:"maintenance-options.auto-recovery"`
+	Products     []string `xml:"productCodes>item"`
+	Reason       string   `xml:"reason" filter:"reason"`
+
+	Names    nameOptions `xml:"privateDnsNameOptions" filter:"private-dns-name-options."`
+	Capacity struct {
+		Preference string `xml:"capacityReservationPreference" filter:"capacity-reservation-preference"`
+	} `xml:"capacityReservationSpecification" filter:"capacity-reservation-specification."`
 
 	guestSystem
 	instanceNetwork
@@ -129,13 +136,16 @@ func viewInstance(c *call, ins *instances.Instance) instanceView {
 		LaunchIndex: ins.LaunchIndex, LaunchTime: timestamp(ins.CreatedAt), Zone: zoneOfInstance(ins),
 		ClientToken: ec2s.GetLaunch(c.state(), ins.ID).ClientToken, Tenancy: "default", Cores: ins.Flavor.VCPUs,
 		Threads: 1, Mappings: viewInstanceMappings(c, ins.ID), Metadata: viewMetadataOptions(ins.GuestOptions()),
-		Monitoring: "disabled", AutoRecovery: "default", instanceNetwork: viewInstanceNetwork(c, ins),
+		AutoRecovery: "default", instanceNetwork: viewInstanceNetwork(c, ins),
 		tagged: vms.tagsOf(c, ins)}
 	root := "/dev/vda"
 	if a := volumes.RootDisk(c.state(), ins.ID); a != nil {
 		root = ec2s.DeviceName(c.state(), a)
 	}
 	v.guestSystem = viewGuestSystem(ins.ImageProps, root, !ins.Flavor.RootOnVolume)
+	v.Monitoring = monitoringState(ec2s.GetLaunch(c.state(), ins.ID).Monitoring)
+	v.BootedBy = v.BootMode
+	v.Names.Type, v.Capacity.Preference = "ip-name", "open"
 	v.StateReason = stateReasonOf(ins, v.State)
 	if g := instances.GetServerGroup(c.state(), ins.ServerGroupID); g != nil && placementGroups.visible(c, g) {
 		v.GroupName, v.GroupID = g.Name, placementGroups.id(g)

@@ -1,8 +1,10 @@
 package ec2
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
+	"maps"
 	"net/url"
 	"reflect"
 	"slices"
@@ -43,6 +45,7 @@ func describeInstanceAttribute(c *call, in *struct {
 		"sourceDestCheck":                   setting[bool]{v.SourceDestCheck},
 		"ebsOptimized":                      setting[bool]{},
 		"enaSupport":                        setting[bool]{},
+		"enclaveOptions":                    enclaveOptions{},
 		"blockDeviceMapping":                itemList[instanceMapping]{v.Mappings},
 		"groupSet":                          itemList[groupRef]{v.Groups},
 	}[in.Attribute]}
@@ -53,6 +56,10 @@ func describeInstanceAttribute(c *call, in *struct {
 		err = c.caller.Authorize(ruleUserData, policy.Target{ProjectID: ins.ProjectID, UserID: ins.UserID})
 	}
 	return out, err
+}
+
+type enclaveOptions struct {
+	Enabled bool `xml:"enabled" only:"false"`
 }
 
 // instanceAttributes are those that can be changed, one at a time.
@@ -68,11 +75,12 @@ type instanceAttributes struct {
 		}
 	}
 	InstanceInitiatedShutdownBehavior *struct {
-		Value string `only:"stop"`
+		Value string `only:"stop" lacks:"terminate"`
 	}
-	EbsOptimized, EnaSupport *struct {
-		Value bool `only:"false"`
-	}
+	EbsOptimized, EnaSupport *alwaysOff
+	EnclaveOptions           *enclaveOptions
+	// These can only be given the values that they have.
+	Kernel, Ramdisk, SriovNetSupport, RootDeviceName, ProductCodes *textAttribute
 }
 
 type modifyInstanceInput struct {
@@ -81,9 +89,9 @@ type modifyInstanceInput struct {
 	instanceAttributes
 }
 
-// given returns the names of the attributes that are set, as the parameter Attribute has them.
-func (a *instanceAttributes) given() (names []string) {
-	for name, set := range map[string]bool{ // order-free
+// isSet has each attribute by its name in the parameter Attribute.
+func (a *instanceAttributes) isSet() map[string]bool {
+	return map[string]bool{
 		"instanceType":                      a.InstanceType != nil,
 		"userData":                          a.UserData != nil,
 		"disableApiTermination":             a.DisableAPITermination != nil,
@@ -94,7 +102,18 @@ func (a *instanceAttributes) given() (names []string) {
 		"instanceInitiatedShutdownBehavior": a.InstanceInitiatedShutdownBehavior != nil,
 		"ebsOptimized":                      a.EbsOptimized != nil,
 		"enaSupport":                        a.EnaSupport != nil,
-	} {
+		"enclaveOptions":                    a.EnclaveOptions != nil,
+		"kernel":                            a.Kernel != nil,
+		"ramdisk":                           a.Ramdisk != nil,
+		"sriovNetSupport":                   a.SriovNetSupport != nil,
+		"rootDeviceName":                    a.RootDeviceName != nil,
+		"productCodes":                      a.ProductCodes != nil,
+	}
+}
+
+// given returns the names of the attributes that are set.
+func (a *instanceAttributes) given() (names []string) {
+	for name, set := range a.isSet() { // order-free
 		if set {
 			names = append(names, name)
 		}
@@ -105,6 +124,10 @@ func (a *instanceAttributes) given() (names []string) {
 // attribute returns the one change of a request. If the request has both forms, they must agree.
 func (in *modifyInstanceInput) attribute(hasValue bool) (instanceAttributes, error) {
 	a := in.instanceAttributes
+	isNamed := func(name string) bool { return strings.EqualFold(name, in.Attribute) }
+	if in.Attribute != "" && !slices.ContainsFunc(slices.Collect(maps.Keys(a.isSet())), isNamed) {
+		return a, unknownAttribute(in.Attribute)
+	}
 	if hasValue {
 		if in.Attribute == "" {
 			return a, combination("Value needs the parameter Attribute.")
@@ -119,7 +142,7 @@ func (in *modifyInstanceInput) attribute(hasValue bool) (instanceAttributes, err
 		a = older
 	}
 	names := a.given()
-	if len(names) != 1 || (in.Attribute != "" && !strings.EqualFold(in.Attribute, names[0])) {
+	if len(names) != 1 || (in.Attribute != "" && !isNamed(names[0])) {
 		return a, combination("The request must change exactly one attribute.")
 	}
 	return a, nil
@@ -142,6 +165,11 @@ func modifyInstanceAttribute(c *call, in *modifyInstanceInput) ([]string, error)
 		if err != nil {
 			return nil, err
 		}
+		// Without the right to read the data, success would confirm a guess.
+		owner := policy.Target{ProjectID: ins.ProjectID, UserID: ins.UserID}
+		if c.caller.Can(ruleUserData, owner) && bytes.Equal(data, ins.UserData) {
+			return nil, nil
+		}
 		return nil, c.Compute.SetUserData(c.ctx, c.caller, ins.ID, data)
 	case a.DisableAPITermination != nil:
 		return nil, protect(c, ins, instances.NoDelete, a.DisableAPITermination.Value)
@@ -154,6 +182,12 @@ func modifyInstanceAttribute(c *call, in *modifyInstanceInput) ([]string, error)
 		}
 		change := portChange{SourceDestCheck: a.SourceDestCheck, SecurityGroupID: a.GroupID}
 		return nil, change.apply(c, p)
+	}
+	v := viewInstance(c, ins)
+	differs := func(given *textAttribute, value string) bool { return given != nil && given.Value != value }
+	if differs(a.Kernel, v.KernelID) || differs(a.Ramdisk, v.RamdiskID) || differs(a.SriovNetSupport, "") ||
+		differs(a.RootDeviceName, v.RootDeviceName) || differs(a.ProductCodes, "") {
+		return nil, unsupported("The attribute %s cannot be changed.", a.given()[0])
 	}
 	return nil, a.changeMappings(c, ins)
 }
@@ -191,6 +225,8 @@ func (a *instanceAttributes) changeMappings(c *call, ins *instances.Instance) er
 func changeInstanceType(c *call, ins *instances.Instance, name string) ([]string, error) {
 	f, err := flavorByName(c, name)
 	switch {
+	case name == ins.Flavor.Name && !resizing(c.state(), ins) && (err != nil || stateOf(c, ins) != stateStopped):
+		return nil, nil // it has that type, even if the flavor was deleted
 	case err != nil:
 		return nil, err
 	case stateOf(c, ins) != stateStopped:

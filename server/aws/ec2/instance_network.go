@@ -22,7 +22,7 @@ type networkInput struct {
 	EnablePrimaryIpv6              bool          `only:"false"`
 	NetworkInterface               []interfaceInput
 	PrivateDnsNameOptions          struct {
-		HostnameType                    string `only:"ip-name"`
+		HostnameType                    string `only:"ip-name" lacks:"resource-name"`
 		EnableResourceNameDnsARecord    bool   `only:"false"`
 		EnableResourceNameDnsAAAARecord bool   `only:"false"`
 	}
@@ -35,7 +35,7 @@ type interfaceInput struct {
 	SecurityGroupID                               []string
 	AssociatePublicIPAddress, DeleteOnTermination *bool
 	addressInput
-	InterfaceType             string `only:"interface"`
+	InterfaceType             string `only:"interface" lacks:"efa|efa-only|branch|trunk"`
 	NetworkCardIndex          int    `only:"0"`
 	AssociateCarrierIpAddress bool   `only:"false"`
 	PrimaryIpv6               bool   `only:"false"`

@@ -24,30 +24,30 @@ type launchData struct {
 	MetadataOptions                          metadataOptionsInput
 	Placement                                struct {
 		AvailabilityZone, AvailabilityZoneID, GroupName, GroupID string
-		Tenancy                                                  string `only:"default|"`
+		Tenancy                                                  string `only:"default|" lacks:"dedicated|host"`
 	}
+	Monitoring struct{ Enabled bool }
+	CPUOptions struct{ CoreCount, ThreadsPerCore int }
 	networkInput
 
-	InstanceInitiatedShutdownBehavior string `only:"stop|"`
+	InstanceInitiatedShutdownBehavior string `only:"stop|" lacks:"terminate"`
 	KernelID, RamdiskID               string `only:""`
 	EbsOptimized                      bool   `only:"false"`
-	Monitoring, EnclaveOptions        struct {
-		Enabled bool `only:"false"`
-	}
-	HibernationOptions struct {
+	EnclaveOptions                    enclaveOptions
+	HibernationOptions                struct {
 		Configured bool `only:"false"`
 	}
 	IamInstanceProfile struct {
 		Arn, Name string `only:""`
 	}
 	CreditSpecification struct {
-		CpuCredits string `only:"unlimited"` // Terraform sends it for each type whose name begins with t3
+		CpuCredits string `only:"standard|unlimited" lacks:""` // no type is burstable, so they are the same
 	}
 	MaintenanceOptions struct {
-		AutoRecovery string `only:"default"`
+		AutoRecovery string `only:"default" lacks:"disabled"`
 	}
 	CapacityReservationSpecification struct {
-		CapacityReservationPreference string `only:"open|none"`
+		CapacityReservationPreference string `only:"open|none" lacks:"capacity-reservations-only"`
 	}
 }
 
@@ -85,12 +85,23 @@ func (l *launch) resolve(c *call) (err error) {
 	if l.ImageID == "" {
 		return missing("ImageId")
 	}
-	if l.image, err = availableImage(c, l.ImageID); err != nil {
+	id := l.ImageID
+	if name, ok := strings.CutPrefix(id, resolveSSM); ok {
+		img := parameterImage(c, name)
+		if img == nil {
+			return noParameter("SsmInvalidParameter", name)
+		}
+		id = amis.id(img)
+	}
+	if l.image, err = availableImage(c, id); err != nil {
 		return err
 	}
 	flavor, err := flavorByName(c, cmp.Or(l.InstanceType, "m1.small"))
 	if err != nil {
 		return err
+	}
+	if cmp.Or(l.CPUOptions.CoreCount, flavor.VCPUs) != flavor.VCPUs || cmp.Or(l.CPUOptions.ThreadsPerCore, 1) != 1 {
+		return unsupported("CpuOptions must be those of the instance type: %d cores with one thread.", flavor.VCPUs)
 	}
 	s := &l.spec
 	s.Name = cmp.Or(resourceName(l.TagSpecification.name("instance")), "ec2-"+nomadlike.NewHexID()[:8])
@@ -161,7 +172,8 @@ func (l *launch) resolveVolumes(c *call, flavor *instances.Flavor) (err error) {
 // record stores what only EC2 knows of a new instance and its volumes.
 func (l *launch) record(c *call, id structs.InstanceID) error {
 	// First, because it has the request made again if the quota allows fewer instances at the commit.
-	_, err := ec2s.LaunchSet.Propose(c.ctx, c.Core, &ec2s.Launch{ID: id, ImageID: l.image.ID, ClientToken: c.token})
+	_, err := ec2s.LaunchSet.Propose(c.ctx, c.Core, &ec2s.Launch{ID: id, ImageID: l.image.ID, ClientToken: c.token,
+		Monitoring: l.Monitoring.Enabled})
 	if err != nil {
 		return err
 	}

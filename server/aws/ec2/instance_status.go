@@ -23,7 +23,6 @@ type instanceStatusView struct {
 	State  instanceState `xml:"instanceState"`
 	System systemStatus  `xml:"systemStatus"`
 	Guest  guestStatus   `xml:"instanceStatus"`
-	Events []bool        `xml:"-" filter:"event.code,event.description,event.not-after,event.not-before"`
 }
 
 func viewInstanceStatus(c *call, ins *instances.Instance) instanceStatusView {
@@ -66,21 +65,20 @@ type creditView struct {
 
 type creditList struct {
 	Credits []creditView `xml:"instanceCreditSpecificationSet>item"`
+	paged
 }
 
 // describeCredits answers as AWS does for types that are not burstable.
 func describeCredits(c *call, in *instancesInput) (out creditList, _ error) {
 	all, err := vms.findAll(c, in.InstanceID)
 	if err == nil {
-		out.Credits, _, err = page(in.listing, all, vms.id,
+		out.Credits, out.paged, err = page(in.listing, all, vms.id,
 			func(ins *instances.Instance) creditView { return creditView{vms.id(ins), "standard"} })
 	}
 	return out, err
 }
 
-type profileAssociation struct {
-	Absent []bool `filter:"instance-id,state"`
-}
+type profileAssociation struct{}
 
 type profileAssociationList struct {
 	Associations struct{} `xml:"iamInstanceProfileAssociationSet"`

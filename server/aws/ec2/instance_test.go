@@ -218,7 +218,7 @@ func TestBadRuns(t *testing.T) {
 		{"UnsupportedOperation", "InstanceInitiatedShutdownBehavior", "terminate"},
 		{"UnsupportedOperation", "IamInstanceProfile.Name", "role"},
 		{"UnsupportedOperation", mapping + "DeviceName", "/dev/sda1", mapping + "Ebs.Encrypted", "true"},
-		{"UnknownVolumeType", mapping + "DeviceName", "/dev/sda1", mapping + "Ebs.VolumeType", "io2"},
+		{"UnsupportedOperation", mapping + "DeviceName", "/dev/sda1", mapping + "Ebs.VolumeType", "io2"},
 		{"InvalidParameterValue", mapping + "DeviceName", "/dev/sda1", mapping + "Ebs.VolumeSize", "1"},
 		{"InvalidBlockDeviceMapping", mapping + "DeviceName", "/dev/vda", mapping + "NoDevice", ""},
 		{"InvalidBlockDeviceMapping", mapping + "DeviceName", "/dev/sdf", mapping + "Ebs.VolumeType", "gp2"},

@@ -47,11 +47,12 @@ type instanceTypeView struct {
 	UsageClass     string   `xml:"supportedUsageClasses>item" filter:"supported-usage-class"`
 	RootDevices    []string `xml:"supportedRootDeviceTypes>item" filter:"supported-root-device-type"`
 	Virtualization string   `xml:"supportedVirtualizationTypes>item" filter:"supported-virtualization-type"`
+	BootModes      []string `xml:"supportedBootModes>item" filter:"supported-boot-mode"`
 	Processor      struct {
 		Architectures []string `xml:"supportedArchitectures>item" filter:"processor-info.supported-architecture"`
 	} `xml:"processorInfo"`
 	VCPUs      int   `xml:"vCpuInfo>defaultVCpus" filter:"vcpu-info.default-vcpus"`
-	Cores      int   `xml:"vCpuInfo>defaultCores" filter:"vcpu-info.default-cores"`
+	Cores      int   `xml:"vCpuInfo>defaultCores" filter:"vcpu-info.default-cores,vcpu-info.valid-cores"`
 	Threads    int   `xml:"vCpuInfo>defaultThreadsPerCore" filter:"vcpu-info.default-threads-per-core"`
 	MemoryMiB  int64 `xml:"memoryInfo>sizeInMiB" filter:"memory-info.size-in-mib"`
 	HasStorage bool  `xml:"instanceStorageSupported" filter:"instance-storage-supported"`
@@ -69,7 +70,8 @@ type instanceTypeList struct {
 
 func describeInstanceTypes(c *call, in *struct {
 	listing
-	InstanceType []string
+	InstanceType               []string
+	IncludeUnsupportedInRegion bool // there are none
 }) (out instanceTypeList, err error) {
 	var all []*instances.Flavor
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(in.InstanceType))) {
@@ -93,6 +95,7 @@ func describeInstanceTypes(c *call, in *struct {
 			v := instanceTypeView{Name: f.Name, Current: true, UsageClass: "on-demand", Virtualization: "hvm",
 				RootDevices: []string{"ebs", "instance-store"}, VCPUs: f.VCPUs, Cores: f.VCPUs,
 				Threads: 1, MemoryMiB: f.MemoryMiB, HasStorage: f.EphemeralGiB > 0,
+				BootModes:    []string{"legacy-bios", "uefi"},
 				EBSOptimized: "unsupported", ENA: "unsupported", Strategies: []string{"cluster", "spread"}}
 			if v.Processor.Architectures = slices.Sorted(maps.Keys(found)); v.HasStorage {
 				v.Storage = &instanceStorage{f.EphemeralGiB}
@@ -124,6 +127,8 @@ func describeOfferings(c *call, in *struct {
 	locations := []string{c.Region}
 	switch in.LocationType = cmp.Or(in.LocationType, "region"); in.LocationType {
 	case "region":
+	case "outpost":
+		locations = nil
 	case "availability-zone", "availability-zone-id":
 		locations = slices.Collect(maps.Keys(zones(c)))
 	default:

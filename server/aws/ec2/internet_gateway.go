@@ -20,7 +20,7 @@ func gatewayUUID(g *ec2s.Gateway) string { return g.ID }
 
 var gateways = &kind[ec2s.Gateway]{prefix: "igw", resourceType: "internet-gateway", errorName: "InternetGatewayID",
 	table: "ec2_internet_gateways", tagRule: network.Rule("update_router"), uuid: gatewayUUID, all: projectGateways,
-	lookup:  among("igw", projectGateways, gatewayUUID),
+	lookup: among("igw", projectGateways, gatewayUUID), ofDefaultVPC: true,
 	visible: func(c *call, g *ec2s.Gateway) bool { return g.ProjectID == c.project }}
 
 type gatewayView struct {
@@ -118,7 +118,9 @@ func deleteGateway(c *call, in *struct {
 }
 
 func init() {
-	kinds["igw"] = madeUp[ec2s.Gateway]{gateways, func(g *ec2s.Gateway) structs.RouterID { return g.VPCID }}
+	kinds["igw"] = madeUp[ec2s.Gateway]{gateways, func(c *call, g *ec2s.Gateway) error {
+		return changeVPC(c, ec2s.VPCChangeRequest{ID: g.VPCID})
+	}}
 	type one struct {
 		Gateway gatewayView `xml:"internetGateway"`
 	}

@@ -100,7 +100,7 @@ func addKey(c *call, name, public string, specs tagSpecifications) ([]string, er
 type createKeyInput struct {
 	KeyName          string `form:",required"`
 	KeyType          string
-	KeyFormat        string `only:"pem"`
+	KeyFormat        string `only:"pem" lacks:"ppk"`
 	TagSpecification tagSpecifications
 
 	private string
@@ -162,24 +162,30 @@ func importKey(c *call, in *importKeyInput) ([]string, error) {
 	return addKey(c, in.KeyName, string(public), in.TagSpecification)
 }
 
-func deleteKey(c *call, in *struct{ KeyName, KeyPairID string }) (done, error) {
+type keyDeleted struct {
+	done
+	ID string `xml:"keyPairId,omitempty"`
+}
+
+func deleteKey(c *call, in *struct{ KeyName, KeyPairID string }) (out keyDeleted, _ error) {
 	if in.KeyPairID != "" {
 		k, err := keypairs.find(c, in.KeyPairID)
 		if err != nil {
-			return done{}, err
+			return out, err
 		}
 		if in.KeyName != "" && in.KeyName != k.Name {
-			return done{}, combination("The key pair '%s' has another name than '%s'.", in.KeyPairID, in.KeyName)
+			return out, combination("The key pair '%s' has another name than '%s'.", in.KeyPairID, in.KeyName)
 		}
 		in.KeyName = k.Name
 	}
 	if in.KeyName == "" {
-		return done{}, missing("KeyName or KeyPairId")
+		return out, missing("KeyName or KeyPairId")
 	}
-	if _, err := keypairByName(c, in.KeyName); err != nil {
-		return result(nil) // as in AWS
+	k, err := keypairByName(c, in.KeyName)
+	if err != nil {
+		return keyDeleted{done: done{true}}, nil // as in AWS
 	}
-	return result(c.Compute.DeleteKeypair(c.ctx, c.caller, c.caller.UserID, in.KeyName))
+	return keyDeleted{done{true}, keyID(k)}, c.Compute.DeleteKeypair(c.ctx, c.caller, c.caller.UserID, in.KeyName)
 }
 
 type keyList struct {

@@ -2,7 +2,6 @@ package ec2
 
 import (
 	"iter"
-	"regexp"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
@@ -14,7 +13,7 @@ import (
 // kind is a type of resource, whose entities are a T. Its ids are its prefix and the first 17 digits of the
 // entity's UUID, unless it has format and lookup.
 type kind[T any] struct {
-	prefix       string // "vpc"
+	prefix       string // "vpc"; idForms must have it
 	resourceType string // in tags and ARNs: "vpc"
 	errorName    string // "VpcID", of InvalidVpcID.NotFound
 	table        string // which must be ec2s.Taggable
@@ -24,6 +23,8 @@ type kind[T any] struct {
 	visible func(*call, *T) bool
 	// tagRule allows changing the tags, for the caller's project.
 	tagRule *policy.Rule
+	// ofDefaultVPC says that a default VPC comes with entities of the kind.
+	ofDefaultVPC bool
 	// rename, if set, gives an entity the value of its tag Name.
 	rename func(c *call, v *T, name string) error
 
@@ -64,15 +65,12 @@ func (k *kind[T]) resource(v *T) ec2s.Resource {
 	return ec2s.Resource{Table: k.table, ID: []string{k.uuid(v)}}
 }
 
-var idDigits = regexp.MustCompile(`^([0-9a-f]{8}|[0-9a-f]{17})$`)
-
 // find returns the entity with an id, or the error for one that is malformed, missing or another project's.
 func (k *kind[T]) find(c *call, id string) (*T, error) {
-	digits, ok := strings.CutPrefix(id, k.prefix+"-")
-	if !ok || !idDigits.MatchString(digits) {
-		return nil, refuse("Invalid"+k.errorName+".Malformed", "Invalid id: %q (want %s- and 8 or 17 hex digits)", id,
-			k.prefix)
+	if err := checkID(k.prefix, id); err != nil {
+		return nil, err
 	}
+	digits := strings.TrimPrefix(id, k.prefix+"-")
 	var found *T
 	if k.lookup != nil {
 		found = k.lookup(c, id)

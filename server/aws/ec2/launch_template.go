@@ -129,6 +129,7 @@ func describeTemplates(c *call, in *struct {
 		}
 		in.LaunchTemplateID = append(in.LaunchTemplateID, launchTemplates.id(t))
 	}
+	in.anyPageSize = true
 	out.Templates, out.paged, err = describe(c, launchTemplates, in.LaunchTemplateID, in.listing, viewTemplate)
 	return out, err
 }

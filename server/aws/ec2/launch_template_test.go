@@ -21,7 +21,7 @@ func TestRequestOverridesItsTemplate(t *testing.T) {
 		pairs = append(pairs, "LaunchTemplateData."+name, value)
 	}
 	c.refused("UnsupportedOperation", c.member, "CreateLaunchTemplate",
-		append(pairs, "LaunchTemplateData.Monitoring.Enabled", "true")...)
+		append(pairs, "LaunchTemplateData.EnclaveOptions.Enabled", "true")...)
 	template := c.ok(c.member, "CreateLaunchTemplate", pairs...).first("launchTemplateId")
 	c.refused("InvalidLaunchTemplateName.AlreadyExistsException", c.member, "CreateLaunchTemplate", pairs...)
 	r := c.ok(c.member, "RunInstances", append(tagPairs("instance", "team", "own"), "MinCount", "1", "MaxCount", "1",

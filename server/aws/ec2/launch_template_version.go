@@ -20,12 +20,16 @@ const maxTemplateBytes = 32 << 10
 
 // findVersion returns a version by its number, $Latest or $Default. "" is the default.
 func findVersion(c *call, t *ec2s.Template, name string) (*ec2s.TemplateVersion, error) {
-	number, _ := strconv.ParseInt(name, 10, 64) // no version has the number 0
+	number, err := strconv.ParseInt(name, 10, 64)
 	switch name {
 	case "$Latest":
 		return t.Latest(c.state()), nil
 	case "$Default", "":
 		number = t.Default
+	default:
+		if err != nil {
+			return nil, invalid("Invalid version %q (want a number, $Latest or $Default).", name)
+		}
 	}
 	if v := t.Version(c.state(), number); v != nil {
 		return v, nil
@@ -88,7 +92,7 @@ type versionView struct {
 	ImageID     string       `xml:"-" filter:"image-id"`
 	Type        string       `xml:"-" filter:"instance-type"`
 	Tokens      string       `xml:"-" filter:"http-tokens"`
-	Endpoint    string       `xml:"-" filter:"http-endpoint"`
+	Endpoint    string       `xml:"-" filter:"http-endpoint,http-protocol-ipv4"`
 }
 
 func viewVersion(c *call, t *ec2s.Template, v *ec2s.TemplateVersion) versionView {
@@ -184,6 +188,7 @@ func describeVersions(c *call, in *struct {
 			}
 		}
 	}
+	in.anyPageSize = true
 	out.Versions, out.paged, err = page(in.listing, all,
 		func(v version) string { return fmt.Sprintf("%s %019d", v.t.ID, math.MaxInt64-v.v.Number) }, // newest first
 		func(v version) versionView { return viewVersion(c, v.t, v.v) })

@@ -41,7 +41,7 @@ type metadataOptionsView struct {
 	State    string `xml:"state" filter:"metadata-options.state"`
 	Tokens   string `xml:"httpTokens" filter:"metadata-options.http-tokens"`
 	HopLimit int    `xml:"httpPutResponseHopLimit" filter:"metadata-options.http-put-response-hop-limit"`
-	Endpoint string `xml:"httpEndpoint" filter:"metadata-options.http-endpoint"`
+	Endpoint string `xml:"httpEndpoint" filter:"metadata-options.http-endpoint,metadata-options.http-protocol-ipv4"`
 	IPv6     string `xml:"httpProtocolIpv6" filter:"metadata-options.http-protocol-ipv6"`
 	Tags     string `xml:"instanceMetadataTags" filter:"metadata-options.instance-metadata-tags"`
 }

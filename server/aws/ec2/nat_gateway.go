@@ -19,15 +19,13 @@ var nats = newKind(kind[ec2s.NAT]{prefix: "nat", resourceType: "natgateway", err
 	visible: func(c *call, n *ec2s.NAT) bool { return n.ProjectID == c.project },
 	rename:  func(c *call, n *ec2s.NAT, name string) error { return renamePort(c, n.ID, name) }})
 
-// findNAT is nats.find with the codes of NAT gateways, which have no form in common with the others.
+// findNAT is nats.find with the code of NAT gateways, which has no form in common with the others.
 func findNAT(c *call, id string) (*ec2s.NAT, error) {
 	n, err := nats.find(c, id)
-	if err != nil && !strings.HasPrefix(id, "nat-") {
-		return nil, refuse("NatGatewayMalformed", "Invalid id: %q (expecting \"nat-...\")", id)
-	} else if err != nil {
+	if strings.HasSuffix(codeOf(err), ".NotFound") {
 		return nil, refuse("NatGatewayNotFound", "The Nat Gateway %s was not found", id)
 	}
-	return n, nil
+	return n, err
 }
 
 type natView struct {
@@ -73,14 +71,17 @@ func viewNAT(c *call, n *ec2s.NAT) natView {
 }
 
 type createNATInput struct {
-	SubnetID, AllocationID string `form:",required"`
+	SubnetID, AllocationID string // the types that are not supported lack them
 	PrivateIPAddress       string
-	ConnectivityType       string `only:"public"`
-	AvailabilityMode       string `only:"zonal"`
+	ConnectivityType       string `only:"public" lacks:"private"`
+	AvailabilityMode       string `only:"zonal" lacks:"regional"`
 	TagSpecification       tagSpecifications
 }
 
 func createNAT(c *call, in *createNATInput) ([]string, error) {
+	if in.SubnetID == "" || in.AllocationID == "" {
+		return nil, missing("SubnetId and AllocationId")
+	}
 	s, err := subnets.find(c, in.SubnetID)
 	if err != nil {
 		return nil, err
@@ -122,14 +123,16 @@ func deleteNAT(c *call, in *natID) (natID, error) {
 
 func init() {
 	type one struct {
-		NAT natView `xml:"natGateway"`
+		NAT   natView `xml:"natGateway"`
+		Token string  `xml:"clientToken,omitempty"`
 	}
 	type list struct {
 		NATs []natView `xml:"natGatewaySet>item"`
 		paged
 	}
 	create("CreateNatGateway", network.Rule("create_port"), createNAT,
-		shownAs[createNATInput](nats, viewNAT, func(v natView) one { return one{v} })).
+		showCreated[createNATInput](nats,
+			func(c *call, v *ec2s.NAT) one { return one{viewNAT(c, v), c.token} })).
 		on(structs.KindQuota, "NatGatewayLimitExceeded").on(structs.KindConflict, "InsufficientFreeAddressesInSubnet").
 		differs("It has one address, and is available at once.")
 	write("DeleteNatGateway", network.Rule("delete_port"), deleteNAT).differs("It is gone at once.")

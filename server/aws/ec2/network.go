@@ -61,16 +61,16 @@ func among[T any](prefix string, all func(*call) iter.Seq[*T], uuid func(*T) str
 	}
 }
 
-// madeUp is a kind whose entities have no record while their VPC has none. Tags need one.
+// madeUp is a kind whose entities can lack a record. Tags need one, which store writes.
 type madeUp[T any] struct {
 	*kind[T]
-	vpc func(*T) structs.RouterID
+	store func(*call, *T) error
 }
 
 func (k madeUp[T]) tag(c *call, id string, set map[string]string, remove []tag) error {
 	v, err := k.find(c, id)
 	if err == nil && !state.Has(c.state(), k.table, k.uuid(v)) {
-		err = changeVPC(c, ec2s.VPCChangeRequest{ID: k.vpc(v)})
+		err = k.store(c, v)
 	}
 	if err != nil {
 		return err
@@ -86,6 +86,17 @@ func parseCIDR(parameter, text string, version int) (netip.Prefix, error) {
 			map[int]string{4: "10.0.0.0/16", 6: "2001:db8::/64"}[version])
 	}
 	return p.Masked(), nil
+}
+
+// eitherCIDR returns the prefix of a request that has a parameter for each IP version.
+func eitherCIDR(name4, text4, name6, text6 string) (netip.Prefix, error) {
+	if err := exactlyOne(name4+" or "+name6, text4 != "", text6 != ""); err != nil {
+		return netip.Prefix{}, err
+	}
+	if text4 != "" {
+		return parseCIDR(name4, text4, 4)
+	}
+	return parseCIDR(name6, text6, 6)
 }
 
 // addressText returns an address, or "" for none.

@@ -87,6 +87,7 @@ type interfaceView struct {
 	SubnetID         string               `xml:"subnetId,omitempty" filter:"subnet-id"`
 	VPCID            string               `xml:"vpcId,omitempty" filter:"vpc-id"`
 	Zone             string               `xml:"availabilityZone,omitempty" filter:"availability-zone"`
+	ZoneID           string               `xml:"availabilityZoneId,omitempty" filter:"availability-zone-id"`
 	Description      string               `xml:"description" filter:"description"`
 	Owner            string               `xml:"ownerId" filter:"owner-id"`
 	RequesterID      string               `xml:"requesterId,omitempty" filter:"requester-id"`
@@ -120,12 +121,13 @@ type interfaceAttachment struct {
 type privateView struct {
 	Address     string      `xml:"privateIpAddress" filter:"private-ip-address,addresses.private-ip-address"`
 	Primary     bool        `xml:"primary" filter:"addresses.primary"`
-	Association *publicView `xml:"association"`
+	Association *publicView `xml:"association" filter:"addresses.,"`
+	DNSName     string      `xml:"privateDnsName,omitempty" filter:"addresses.private-dns-name"`
 }
 
 type publicView struct {
-	Address       string `xml:"publicIp" filter:"association.public-ip,addresses.association.public-ip"`
-	DNSName       string `xml:"publicDnsName" filter:"association.public-dns-name"`
+	Address       string `xml:"publicIp" filter:"association.public-ip"`
+	DNSName       string `xml:"publicDnsName" filter:"association.public-dns-name,public-dns-name"`
 	Owner         string `xml:"ipOwnerId" filter:"association.ip-owner-id,addresses.association.owner-id"`
 	AllocationID  string `xml:"allocationId,omitempty" filter:"association.allocation-id"`
 	AssociationID string `xml:"associationId,omitempty" filter:"association.association-id"`
@@ -171,16 +173,17 @@ func viewInterface(c *call, p *networks.Port) interfaceView {
 	if s != nil && v.Zone == "" { // not for each instance of a list: it may read all hosts
 		v.Zone = subnetZone(c, s)
 	}
+	v.ZoneID = v.Zone
 	for _, id := range p.Groups {
 		v.Groups = append(v.Groups, groupRef{shortID("sg", id), ec2s.GroupName(r, networks.GetSecurityGroup(r, id))})
 	}
 	for _, ip := range p.FixedIPs {
 		if ip.Address.Is6() {
-			v.IPv6 = append(v.IPv6, ipv6Address{ip.Address.String()})
+			v.IPv6 = append(v.IPv6, ipv6Address{Address: ip.Address.String()})
 			continue
 		}
 		v.Addresses = append(v.Addresses, privateView{ip.Address.String(), len(v.Addresses) == 0,
-			viewPublic(c, p, ip.Address)})
+			viewPublic(c, p, ip.Address), v.PrivateDNSName})
 	}
 	if len(v.Addresses) > 0 {
 		v.PrivateIP, v.Association = v.Addresses[0].Address, v.Addresses[0].Association
@@ -217,7 +220,7 @@ type createInterfaceInput struct {
 	Description     string
 	SecurityGroupID []string
 	addressInput
-	InterfaceType     string `only:"interface"`
+	InterfaceType     string `only:"interface" lacks:"efa|efa-only|branch|trunk"`
 	EnablePrimaryIpv6 bool   `only:"false"`
 	TagSpecification  tagSpecifications
 }
@@ -320,13 +323,15 @@ func detachInterface(c *call, in *struct {
 func init() {
 	type one struct {
 		Interface interfaceView `xml:"networkInterface"`
+		Token     string        `xml:"clientToken,omitempty"`
 	}
 	type list struct {
 		Interfaces []interfaceView `xml:"networkInterfaceSet>item"`
 		paged
 	}
 	create("CreateNetworkInterface", network.Rule("create_port"), createInterface,
-		shownAs[createInterfaceInput](interfaces, viewInterface, func(v interfaceView) one { return one{v} })).
+		showCreated[createInterfaceInput](interfaces,
+			func(c *call, v *networks.Port) one { return one{viewInterface(c, v), c.token} })).
 		on(structs.KindQuota, "NetworkInterfaceLimitExceeded").
 		on(structs.KindConflict, "InsufficientFreeAddressesInSubnet")
 	write("DeleteNetworkInterface", network.Rule("delete_port"), deleteInterface)

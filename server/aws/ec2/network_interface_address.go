@@ -26,6 +26,8 @@ type addressInput struct {
 
 type ipv6Address struct {
 	Address string `form:"Ipv6Address,required" xml:"ipv6Address" filter:"ipv6-addresses.ipv6-address,ipv6-address"`
+
+	IsPrimaryIpv6 bool `xml:"isPrimaryIpv6" filter:"ipv6-addresses.is-primary-ipv6" only:"false"`
 }
 
 // maxAddresses bounds the addresses of one IP version in a request.
@@ -42,7 +44,9 @@ func parseAddress(text string, version int) (netip.Addr, error) {
 // wishesIn returns the wishes for some addresses of a subnet, and for count more. s is nil for a missing IPv6 block.
 func wishesIn(s *networks.Subnet, texts []string, count int) (ips []networks.FixedIP, _ error) {
 	switch {
-	case count < 0 || count+len(texts) > maxAddresses:
+	case count < 0:
+		return nil, invalid("Invalid number of addresses %d (want 0 to %d).", count, maxAddresses)
+	case count+len(texts) > maxAddresses:
 		return nil, refuse("PrivateIpAddressLimitExceeded", "A request can have 0 to %d addresses.", maxAddresses)
 	case s == nil && count+len(texts) > 0:
 		return nil, invalid("The subnet has no IPv6 block.")
@@ -118,6 +122,11 @@ type assignment struct {
 
 // apply returns the id of the interface.
 func (a assignment) apply(c *call) ([]string, error) {
+	names := map[int]string{4: "PrivateIpAddress or SecondaryPrivateIpAddressCount",
+		6: "Ipv6Addresses or Ipv6AddressCount"}[a.version]
+	if err := exactlyOne(names, len(a.texts) > 0, a.count != 0); err != nil {
+		return nil, err
+	}
 	p, err := ownInterface(c, a.id)
 	if err != nil {
 		return nil, err
@@ -126,8 +135,6 @@ func (a assignment) apply(c *call) ([]string, error) {
 	switch {
 	case s == nil:
 		return nil, unsupported("The interface %s is in no VPC.", a.id)
-	case (len(a.texts) == 0) == (a.count == 0):
-		return nil, combination("Give either addresses or their number.")
 	case a.version == 6:
 		s = ec2s.IPv6Of(c.state(), s)
 	}
@@ -135,6 +142,7 @@ func (a assignment) apply(c *call) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	ips = slices.DeleteFunc(ips, func(ip networks.FixedIP) bool { return slices.Contains(p.FixedIPs, ip) })
 	losses := map[structs.PortID][]string{}
 	for _, ip := range ips {
 		if other := networks.AddressOwner(c.state(), s.ID, ip.Address); a.reassign && other != nil && other.ID != p.ID {

@@ -19,6 +19,9 @@ type portChange struct {
 func (in *portChange) apply(c *call, p *networks.Port) error {
 	next, given := p.Copy(), []string(nil)
 	if in.Description == nil && in.SourceDestCheck == nil && len(in.SecurityGroupID) == 0 {
+		if in.SecurityGroupID != nil && len(p.Groups) > 0 {
+			return invalid("The list of security groups is empty (want at least one).")
+		}
 		return nil
 	}
 	if in.Description != nil {
@@ -47,15 +50,26 @@ func (in *portChange) apply(c *call, p *networks.Port) error {
 		updatePort(c, p.ID, func(p *networks.Port) { *p = *next }, given...))
 }
 
+func hasAutomaticAddress(c *call, p *networks.Port) bool {
+	return slices.ContainsFunc(slices.Collect(networks.PortFloatingIPs(c.state(), p.ID)),
+		func(f *networks.FloatingIP) bool { return ec2s.Automatic(c.state(), f) })
+}
+
 func modifyInterface(c *call, in *struct {
 	interfaceName
 	portChange
-	Attachment *struct {
-		AttachmentID        string `form:",required"`
-		DeleteOnTermination bool   `form:",required"`
+	AssociatePublicIPAddress *bool
+	EnablePrimaryIpv6        bool `only:"false"`
+	Attachment               *struct {
+		AttachmentID         string `form:",required"`
+		DeleteOnTermination  bool   `form:",required"`
+		DefaultEnaQueueCount bool   // there is no other count
 	}
 }) (done, error) {
 	p, err := ownInterface(c, in.NetworkInterfaceID)
+	if err == nil && in.AssociatePublicIPAddress != nil && *in.AssociatePublicIPAddress != hasAutomaticAddress(c, p) {
+		err = unsupported("The launch decides on an automatic public address. Use an elastic IP.")
+	}
 	if err == nil {
 		err = in.apply(c, p)
 	}
@@ -86,6 +100,7 @@ type interfaceAttribute struct {
 	SourceDestCheck *setting[bool]       `xml:"sourceDestCheck"`
 	Groups          *[]groupRef          `xml:"groupSet>item"`
 	Attachment      *interfaceAttachment `xml:"attachment"`
+	Public          *bool                `xml:"associatePublicIpAddress"`
 }
 
 func describeInterfaceAttribute(c *call, in *struct {
@@ -105,9 +120,10 @@ func describeInterfaceAttribute(c *call, in *struct {
 		out.Groups = &v.Groups
 	case "attachment":
 		out.Attachment = v.Attachment
+	case "associatePublicIpAddress":
+		out.Public = new(hasAutomaticAddress(c, p))
 	default:
-		return out, invalid("Invalid Attribute %q (want description, sourceDestCheck, groupSet or attachment).",
-			in.Attribute)
+		return out, unknownAttribute(in.Attribute)
 	}
 	return out, nil
 }

@@ -52,9 +52,10 @@ func viewPlacementGroup(c *call, g *instances.ServerGroup) placementGroupView {
 }
 
 type createPlacementGroupInput struct {
-	GroupName, Strategy string `form:",required"`
-	SpreadLevel         string `only:"host"`
-	TagSpecification    tagSpecifications
+	GroupName        string `form:",required"`
+	Strategy         string `form:",required" lacks:"partition|precision-time"`
+	SpreadLevel      string `only:"host" lacks:"rack"`
+	TagSpecification tagSpecifications
 }
 
 func createPlacementGroup(c *call, in *createPlacementGroupInput) ([]string, error) {
@@ -62,7 +63,7 @@ func createPlacementGroup(c *call, in *createPlacementGroupInput) ([]string, err
 		"spread": instances.PolicyAntiAffinity}[in.Strategy]
 	switch {
 	case !ok:
-		return nil, unsupported("The Strategy %q is not supported (want cluster or spread).", in.Strategy)
+		return nil, invalid("Invalid Strategy %q (want cluster or spread).", in.Strategy)
 	case in.SpreadLevel != "" && in.Strategy != "spread":
 		return nil, combination("SpreadLevel needs the Strategy spread.")
 	case !keyName.MatchString(in.GroupName):
@@ -85,6 +86,11 @@ func deletePlacementGroup(c *call, in *struct {
 	g, err := findPlacementGroup(c, in.GroupName, "")
 	if err != nil {
 		return done{}, err
+	}
+	for other := range placementGroups.all(c) {
+		if other.Name == g.Name && other.ID != g.ID {
+			return done{}, invalid("Several server groups have the name '%s': delete one by its id in Compute.", g.Name)
+		}
 	}
 	for ins := range instances.GroupMembers(c.state(), g.ID) {
 		if ins.Counts() {

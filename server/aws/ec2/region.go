@@ -48,18 +48,20 @@ func describeRegions(c *call, in *struct {
 func itself(s string) string { return s }
 
 type zoneView struct {
-	Name        string `xml:"zoneName" filter:"zone-name"`
-	ID          string `xml:"zoneId" filter:"zone-id"`
-	State       string `xml:"zoneState" filter:"state"`
-	Type        string `xml:"zoneType" filter:"zone-type"`
-	Region      string `xml:"regionName" filter:"region-name"`
-	Group       string `xml:"groupName" filter:"group-name"`
-	BorderGroup string `xml:"networkBorderGroup" filter:"network-border-group"`
-	OptIn       string `xml:"optInStatus" filter:"opt-in-status"`
+	Name        string   `xml:"zoneName" filter:"zone-name"`
+	ID          string   `xml:"zoneId" filter:"zone-id"`
+	State       string   `xml:"zoneState" filter:"state"`
+	Type        string   `xml:"zoneType" filter:"zone-type"`
+	Region      string   `xml:"regionName" filter:"region-name"`
+	Group       string   `xml:"groupName" filter:"group-name,group-long-name"`
+	BorderGroup string   `xml:"networkBorderGroup" filter:"network-border-group"`
+	OptIn       string   `xml:"optInStatus" filter:"opt-in-status"`
+	Messages    []string `xml:"messageSet>item"`
 }
 
 type zoneList struct {
 	Zones []zoneView `xml:"availabilityZoneInfo>item"`
+	paged
 }
 
 func describeZones(c *call, in *struct {
@@ -76,9 +78,10 @@ func describeZones(c *call, in *struct {
 	if len(names) == 0 {
 		names = slices.Collect(maps.Keys(all))
 	}
-	out.Zones, _, err = page(in.listing, names, itself, func(name string) zoneView {
+	out.Zones, out.paged, err = page(in.listing, names, itself, func(name string) zoneView {
 		state := map[bool]string{true: "available", false: "unavailable"}[all[name]]
-		return zoneView{name, name, state, "availability-zone", c.Region, c.Region, c.Region, "opt-in-not-required"}
+		return zoneView{name, name, state, "availability-zone", c.Region, c.Region, c.Region, "opt-in-not-required",
+			nil}
 	})
 	return out, err
 }

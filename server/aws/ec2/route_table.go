@@ -26,7 +26,7 @@ func tableUUID(t *ec2s.RouteTable) string { return t.ID }
 
 var routeTables = &kind[ec2s.RouteTable]{prefix: "rtb", resourceType: "route-table", errorName: "RouteTableID",
 	table: "ec2_route_tables", tagRule: network.Rule("update_router"), uuid: tableUUID, all: projectTables,
-	lookup:  among("rtb", projectTables, tableUUID),
+	lookup: among("rtb", projectTables, tableUUID), ofDefaultVPC: true,
 	visible: func(c *call, t *ec2s.RouteTable) bool { return t.ProjectID == c.project }}
 
 type tableView struct {
@@ -138,24 +138,34 @@ type routeInput struct {
 	DestinationCidrBlock, DestinationIpv6CidrBlock string
 }
 
+// find returns the table, the destination, and the block of the VPC that covers the destination, if there is one.
+func (in *routeInput) find(c *call) (t *ec2s.RouteTable, destination, block netip.Prefix, err error) {
+	destination, err = eitherCIDR("DestinationCidrBlock", in.DestinationCidrBlock, "DestinationIpv6CidrBlock",
+		in.DestinationIpv6CidrBlock)
+	if err == nil {
+		t, err = routeTables.find(c, in.RouteTableID)
+	}
+	if err != nil {
+		return nil, destination, block, err
+	}
+	for _, b := range ec2s.BlocksOf(c.state(), ec2s.GetVPC(c.state(), t.VPCID)) {
+		if ec2s.Covers(b, destination) {
+			block = b
+		}
+	}
+	return t, destination, block, nil
+}
+
 // change gives the route a target, or removes it if that is zero.
 func (in *routeInput) change(c *call, target ec2s.Target, replace bool) (done, error) {
-	t, err := routeTables.find(c, in.RouteTableID)
+	t, destination, block, err := in.find(c)
 	if err != nil {
 		return done{}, err
 	}
-	route := ec2s.Route{Target: target}
-	switch {
-	case (in.DestinationCidrBlock == "") == (in.DestinationIpv6CidrBlock == ""):
-		err = combination("Give either DestinationCidrBlock or DestinationIpv6CidrBlock.")
-	case in.DestinationCidrBlock != "":
-		route.Destination, err = parseCIDR("DestinationCidrBlock", in.DestinationCidrBlock, 4)
-	default:
-		route.Destination, err = parseCIDR("DestinationIpv6CidrBlock", in.DestinationIpv6CidrBlock, 6)
+	if block.IsValid() && block != destination && (replace || target == ec2s.Target{}) {
+		return done{}, refuse("InvalidRoute.NotFound", "There is no route to %s in %s.", destination, in.RouteTableID)
 	}
-	if err != nil {
-		return done{}, err
-	}
+	route := ec2s.Route{Destination: destination, Target: target}
 	return result(submit(c, ec2s.RouteChange, &ec2s.RouteRequest{VPCID: t.VPCID, TableID: t.ID, Route: route,
 		Replace: replace, Now: c.now()}))
 }
@@ -164,16 +174,23 @@ func (in *routeInput) change(c *call, target ec2s.Target, replace bool) (done, e
 type targetInput struct {
 	routeInput
 	GatewayID, NatGatewayID, NetworkInterfaceID, InstanceID string
+	LocalTarget                                             bool
 }
 
 func (in *targetInput) set(c *call, replace bool) (done, error) {
-	given := slices.DeleteFunc([]string{in.GatewayID, in.NatGatewayID, in.NetworkInterfaceID, in.InstanceID},
-		func(id string) bool { return id == "" })
+	err := exactlyOne("GatewayId, NatGatewayId, NetworkInterfaceId or InstanceId", in.GatewayID != "",
+		in.NatGatewayID != "", in.NetworkInterfaceID+in.InstanceID != "", in.LocalTarget)
 	switch {
-	case len(given) != 1:
-		return done{}, combination("Give one of GatewayId, NatGatewayId, NetworkInterfaceId and InstanceId.")
+	case err != nil:
+		return done{}, err
+	case in.LocalTarget || in.GatewayID == "local":
+		_, destination, block, err := in.find(c)
+		if err == nil && (destination != block || !replace) {
+			err = invalid("Only the blocks of the VPC have the target local, and their routes always exist.")
+		}
+		return result(err)
 	case in.NatGatewayID != "" || strings.HasPrefix(in.GatewayID, "nat-"): // AWS takes it there, too
-		n, err := findNAT(c, given[0])
+		n, err := findNAT(c, cmp.Or(in.NatGatewayID, in.GatewayID))
 		if err != nil {
 			return done{}, err
 		}
@@ -251,9 +268,12 @@ func replaceTableAssociation(c *call, in *struct {
 }
 
 func init() {
-	kinds["rtb"] = madeUp[ec2s.RouteTable]{routeTables, func(t *ec2s.RouteTable) structs.RouterID { return t.VPCID }}
+	kinds["rtb"] = madeUp[ec2s.RouteTable]{routeTables, func(c *call, t *ec2s.RouteTable) error {
+		return changeVPC(c, ec2s.VPCChangeRequest{ID: t.VPCID})
+	}}
 	type one struct {
 		Table tableView `xml:"routeTable"`
+		Token string    `xml:"clientToken,omitempty"`
 	}
 	type list struct {
 		Tables []tableView `xml:"routeTableSet>item"`
@@ -261,7 +281,8 @@ func init() {
 	}
 	update := network.Rule("update_router")
 	create("CreateRouteTable", update, createTable,
-		shownAs[createTableInput](routeTables, viewTable, func(v tableView) one { return one{v} }))
+		showCreated[createTableInput](routeTables,
+			func(c *call, v *ec2s.RouteTable) one { return one{viewTable(c, v), c.token} }))
 	write("DeleteRouteTable", update, deleteTable)
 	read("DescribeRouteTables", network.Rule("get_router"), func(c *call, in *struct {
 		listing

@@ -14,7 +14,7 @@ import (
 )
 
 var groups = newKind(kind[networks.SecurityGroup]{prefix: "sg", resourceType: "security-group", errorName: "Group",
-	table: "security_groups", tagRule: network.Rule("update_security_group"),
+	table: "security_groups", tagRule: network.Rule("update_security_group"), ofDefaultVPC: true,
 	uuid: func(g *networks.SecurityGroup) string { return string(g.ID) },
 	all: func(c *call) iter.Seq[*networks.SecurityGroup] {
 		return networks.ProjectSecurityGroups(c.state(), c.project)
@@ -200,6 +200,17 @@ func describeGroups(c *call, in *struct {
 	listing
 	GroupID, GroupName []string
 }) (out groupList, err error) {
+	if slices.Contains(in.GroupName, networks.DefaultGroupName) {
+		found := func() bool {
+			return !slices.ContainsFunc(in.GroupName, func(name string) bool {
+				_, err := groupName{GroupName: name}.find(c)
+				return err != nil
+			})
+		}
+		if err := provideDefaultVPC(c, !found(), found); err != nil {
+			return out, err
+		}
+	}
 	for _, name := range in.GroupName {
 		g, err := groupName{GroupName: name}.find(c)
 		if err != nil {

@@ -208,6 +208,9 @@ func (p *permissionInput) grants(c *call, group *networks.SecurityGroup, egress 
 	}
 	for i, r := range slices.Concat(p.IPRanges, p.Ipv6Ranges) {
 		g := common
+		if r.CidrIP != "" && r.CidrIpv6 != "" {
+			return nil, combination("Give CidrIp in IpRanges, and CidrIpv6 in Ipv6Ranges.")
+		}
 		if i < len(p.IPRanges) {
 			g.cidr, err = parseCIDR("CidrIp", r.CidrIP, 4)
 		} else {
@@ -228,6 +231,9 @@ func (p *permissionInput) grants(c *call, group *networks.SecurityGroup, egress 
 			source.UserID) {
 			return nil, refuse("InvalidGroup.NotFound",
 				"You have specified two resources that belong to different networks.")
+		}
+		if source.GroupID == "" && source.VpcID != "" && b != "" && source.VpcID != shortID("vpc", b) {
+			return nil, combination("A rule can name only groups of its own VPC, not of %s.", source.VpcID)
 		}
 		g := common
 		g.group = other.ID
@@ -335,6 +341,9 @@ type descriptionsInput struct {
 func updateDescriptions(c *call, in *descriptionsInput, egress bool) (done, error) {
 	group, grants, err := in.existing(c, egress, in.SecurityGroupRuleDescription)
 	for _, g := range grants {
+		if slices.ContainsFunc(grants, func(o wantedGrant) bool { return o.grant == g.grant && o != g }) {
+			return done{}, combination("A rule is given two descriptions.")
+		}
 		rules := rulesOf(c, group.ID, g.grant)
 		if len(rules) == 0 {
 			return done{}, errNoPermission
@@ -379,8 +388,9 @@ func modifyRules(c *call, in *struct {
 		if r.ReferencedGroupID != "" {
 			p.Groups = []sourceGroup{{groupName: groupName{GroupID: r.ReferencedGroupID}}}
 		}
-		if len(p.IPRanges)+len(p.Ipv6Ranges)+len(p.Groups) != 1 {
-			return done{}, combination("Give a rule one of CidrIpv4, CidrIpv6 and ReferencedGroupId.")
+		if err := exactlyOne("CidrIpv4, CidrIpv6 or ReferencedGroupId", r.CidrIpv4 != "", r.CidrIpv6 != "",
+			r.ReferencedGroupID != ""); err != nil {
+			return done{}, err
 		}
 		grants, err := p.grants(c, group, old.Egress)
 		if err == nil {

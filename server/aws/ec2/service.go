@@ -1,4 +1,4 @@
-// Package ec2 serves Amazon's EC2 API, and the call of STS that its clients begin with. Its resources are
+// Package ec2 serves Amazon's EC2 API, and the calls of STS and SSM that its clients begin with. Its resources are
 // those of Compute, Network, Image and Volume: an action calls their functions, which authorize the caller,
 // and keeps what only EC2 knows in nomadlike/entity/ec2s. A caller sees one project, even an administrator.
 //
@@ -50,13 +50,16 @@ const (
 	maxForm = 256 << 10
 )
 
+var errDisabled = unsupported("This server has no EC2 API: its setting server.ec2.enabled is false.")
+
 // Services returns the EC2 API.
 func Services(o Options) []*httpapi.Service {
-	s := &httpapi.Service{Name: "ec2", Signed: queryAPI{&o, claimsEC2, actions}, FollowsPolicy: true, Errors: faults{}}
+	s := &httpapi.Service{Name: "ec2", Signed: queryAPI{&o, claimsEC2, actions}, FollowsPolicy: true,
+		Errors: ec2Protocol}
 	for _, name := range slices.Sorted(maps.Keys(actions)) {
 		s.Routes = append(s.Routes, actions[name].route(&o))
 	}
-	return []*httpapi.Service{s, stsService(&o)}
+	return append([]*httpapi.Service{s, stsService(&o), ssmService(&o)}, absentServices()...)
 }
 
 func claimsEC2(r *http.Request) bool {
@@ -84,7 +87,7 @@ func (q queryAPI) Claims(r *http.Request) bool { return q.claims(r) }
 func (q queryAPI) Open(r *http.Request) (o httpapi.Opened, err error) {
 	switch {
 	case !q.Enabled:
-		return o, refuse("UnsupportedOperation", "This server has no EC2 API: its setting server.ec2.enabled is false.")
+		return o, errDisabled
 	case r.Method != http.MethodGet && r.Method != http.MethodPost:
 		return o, aws.Errorf(http.StatusMethodNotAllowed, "InvalidHttpRequest", "EC2 takes GET and POST.")
 	}
@@ -99,20 +102,30 @@ func (q queryAPI) Open(r *http.Request) (o httpapi.Opened, err error) {
 		return o, aws.Errorf(http.StatusForbidden, "AccessDenied", "There is no IAM. Identity has users and roles.")
 	case o.Action == "":
 		return o, refuse("MissingAction", "The request must contain the parameter Action")
+	case slices.Min(params["Action"]) != slices.Max(params["Action"]):
+		return o, combination("The request names more than one Action.")
 	case q.actions[o.Action] == nil:
 		return o, refuse("InvalidAction", "The action %s is not valid for this web service.", o.Action)
 	}
 	return o, nil
 }
 
-// readRequest returns the parameters of the query and the form, and their signature.
-func readRequest(r *http.Request) (url.Values, *aws.Signature, error) {
+func readBody(r *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxForm))
 	if tooLarge := new(http.MaxBytesError); errors.As(err, &tooLarge) {
-		return nil, nil, aws.Errorf(http.StatusRequestEntityTooLarge, "RequestEntityTooLarge",
+		return nil, aws.Errorf(http.StatusRequestEntityTooLarge, "RequestEntityTooLarge",
 			"A request can have %d KiB.", maxForm>>10)
 	} else if err != nil {
-		return nil, nil, aws.Errorf(http.StatusBadRequest, "RequestTimeout", "The body of the request did not arrive.")
+		return nil, refuse("RequestTimeout", "The body of the request did not arrive.")
+	}
+	return body, nil
+}
+
+// readRequest returns the parameters of the query and the form, and their signature.
+func readRequest(r *http.Request) (url.Values, *aws.Signature, error) {
+	body, err := readBody(r)
+	if err != nil {
+		return nil, nil, err
 	}
 	if len(body) > 0 && !hasForm(r) {
 		return nil, nil, refuse("MalformedQueryString", "A body must be a POST of application/x-www-form-urlencoded.")

@@ -51,7 +51,6 @@ type snapshotView struct {
 	StartTime   string `xml:"startTime" filter:"start-time"`
 	Progress    string `xml:"progress" filter:"progress"`
 	Owner       string `xml:"ownerId" filter:"owner-id"`
-	OwnerAlias  string `xml:"-" filter:"owner-alias"`
 	Size        int64  `xml:"volumeSize" filter:"volume-size"`
 	Description string `xml:"description" filter:"description"`
 	Encrypted   bool   `xml:"encrypted" filter:"encrypted"`
@@ -73,6 +72,7 @@ func viewSnapshot(c *call, s *volumes.Snapshot) snapshotView {
 type createSnapshotInput struct {
 	VolumeID         string `form:",required"`
 	Description      string
+	Location         string `only:"regional" lacks:"local"`
 	TagSpecification tagSpecifications
 }
 
@@ -114,6 +114,7 @@ func describeSnapshots(c *call, in *struct {
 	listing
 	SnapshotID, Owner, RestorableBy []string
 }) (out snapshotList, err error) {
+	in.anyPageSize = true
 	out.Snapshots, out.paged, err = describe(c, snapshots, in.SnapshotID, in.listing, viewSnapshot)
 	if !includesSelf(c, in.Owner) || !includesSelf(c, in.RestorableBy) {
 		return snapshotList{}, err

@@ -20,7 +20,7 @@ func stsService(o *Options) *httpapi.Service {
 	on := *o
 	on.Enabled = o.Verifier != nil
 	return &httpapi.Service{Name: "sts", Signed: queryAPI{&on, claims, map[string]*action{name: {}}},
-		Errors: faults{sts: true},
+		Errors: queryProtocol,
 		Routes: []httpapi.Route{{Method: http.MethodGet, Action: name, Handler: callerIdentity,
 			Rule: policy.Fixed("sts:get_caller_identity", policy.Anybody)}}}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 var subnets = newKind(kind[networks.Subnet]{prefix: "subnet", resourceType: "subnet", errorName: "SubnetID",
-	table: "subnets", tagRule: network.Rule("update_subnet"),
+	table: "subnets", tagRule: network.Rule("update_subnet"), ofDefaultVPC: true,
 	uuid: func(s *networks.Subnet) string { return string(s.ID) },
 	all:  func(c *call) iter.Seq[*networks.Subnet] { return networks.ProjectSubnets(c.state(), c.project) },
 	visible: func(c *call, s *networks.Subnet) bool {
@@ -43,13 +43,16 @@ type subnetView struct {
 	MapPublic  bool         `xml:"mapPublicIpOnLaunch" filter:"map-public-ip-on-launch"`
 	AssignIPv6 bool         `xml:"assignIpv6AddressOnCreation"`
 	DNS64      bool         `xml:"enableDns64" filter:"enable-dns64"`
+	CustomerIP bool         `xml:"mapCustomerOwnedIpOnLaunch" filter:"map-customer-owned-ip-on-launch"`
 	IPv6Native bool         `xml:"ipv6Native" filter:"ipv6-native"`
-	Names      struct {
-		Type string `xml:"hostnameType" filter:"hostname-type"`
-		A    bool   `xml:"enableResourceNameDnsARecord" filter:"enable-resource-name-dns-a-record"`
-		AAAA bool   `xml:"enableResourceNameDnsAAAARecord" filter:"enable-resource-name-dns-aaaa-record"`
-	} `xml:"privateDnsNameOptionsOnLaunch" filter:"private-dns-name-options-on-launch."`
+	Names      nameOptions  `xml:"privateDnsNameOptionsOnLaunch" filter:"private-dns-name-options-on-launch."`
 	tagged
+}
+
+type nameOptions struct {
+	Type string `xml:"hostnameType" filter:"hostname-type"`
+	A    bool   `xml:"enableResourceNameDnsARecord" filter:"enable-resource-name-dns-a-record"`
+	AAAA bool   `xml:"enableResourceNameDnsAAAARecord" filter:"enable-resource-name-dns-aaaa-record"`
 }
 
 // subnetZone returns the zone that a subnet is shown in. One that the Network API has made serves all zones.
@@ -125,13 +128,17 @@ func addIPv6(c *call, s *networks.Subnet, text string) (*networks.Subnet, error)
 }
 
 type createSubnetInput struct {
-	VpcID, CidrBlock                                    string `form:",required"`
+	VpcID                                               string `form:",required"`
+	CidrBlock                                           string // a request for Ipv6Native lacks it
 	AvailabilityZone, AvailabilityZoneID, Ipv6CidrBlock string
 	Ipv6Native                                          bool `only:"false"`
 	TagSpecification                                    tagSpecifications
 }
 
 func createSubnet(c *call, in *createSubnetInput) ([]string, error) {
+	if in.CidrBlock == "" {
+		return nil, missing("CidrBlock")
+	}
 	v, err := findVPC(c, in.VpcID)
 	if err != nil {
 		return nil, err
@@ -196,9 +203,6 @@ func describeSubnets(c *call, in *struct {
 	listing
 	SubnetID []string
 }) (out subnetList, err error) {
-	if err := provideDefaultVPC(c, in.listing, "default-for-az", "defaultForAz"); err != nil {
-		return out, err
-	}
 	out.Subnets, out.paged, err = describe(c, subnets, in.SubnetID, in.listing, viewSubnet)
 	return out, err
 }
@@ -206,9 +210,9 @@ func describeSubnets(c *call, in *struct {
 func modifySubnetAttribute(c *call, in *struct {
 	SubnetID                                         string `form:",required"`
 	MapPublicIPOnLaunch, AssignIpv6AddressOnCreation *setting[bool]
-	PrivateDnsHostnameTypeOnLaunch                   string `only:"ip-name"`
+	PrivateDnsHostnameTypeOnLaunch                   string `only:"ip-name" lacks:"resource-name"`
 
-	EnableDns64, MapCustomerOwnedIpOnLaunch                                       alwaysOff
+	EnableDns64, DisableLniAtDeviceIndex, MapCustomerOwnedIpOnLaunch              alwaysOff
 	EnableResourceNameDnsARecordOnLaunch, EnableResourceNameDnsAAAARecordOnLaunch alwaysOff
 }) (done, error) {
 	s, err := subnets.find(c, in.SubnetID)

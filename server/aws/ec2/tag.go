@@ -40,6 +40,8 @@ func (k *kind[T]) tagsOf(c *call, v *T) (t tagged) {
 	return t
 }
 
+var errReservedTag = invalid("Tag keys starting with 'aws:' are reserved for internal use")
+
 func tagValues(tags []tag) (map[string]string, error) {
 	values := map[string]string{}
 	for _, t := range tags {
@@ -52,7 +54,7 @@ func tagValues(tags []tag) (map[string]string, error) {
 		case twice:
 			return nil, invalid("The tag %q is given twice.", t.Key)
 		case ec2s.ReservedKey(t.Key):
-			return nil, invalid("Tag keys starting with 'aws:' are reserved for internal use")
+			return nil, errReservedTag
 		case utf8.RuneCountInString(t.Key) > 128 || utf8.RuneCountInString(value) > 256:
 			return nil, invalid("The key of a tag has at most 128 characters, and its value 256.")
 		}
@@ -120,12 +122,13 @@ func (k *kind[T]) tag(c *call, id string, set map[string]string, remove []tag) e
 	}
 	req := &ec2s.TagRequest{Resource: k.resource(v), ProjectID: c.project, Set: set}
 	for _, old := range k.tagsOf(c, v).Tags {
-		if ec2s.ReservedKey(old.Key) {
-			continue
-		}
-		if set == nil && remove == nil || slices.ContainsFunc(remove, func(t tag) bool {
+		named := slices.ContainsFunc(remove, func(t tag) bool {
 			return t.Key == old.Key && (t.Value == nil || *t.Value == *old.Value)
-		}) {
+		})
+		switch reserved := ec2s.ReservedKey(old.Key); {
+		case reserved && named:
+			return errReservedTag
+		case named || (!reserved && set == nil && remove == nil):
 			req.Remove = append(req.Remove, old.Key)
 		}
 	}

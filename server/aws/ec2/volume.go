@@ -46,18 +46,28 @@ func speedOf(volumeType string) volumeSpeed {
 	return volumeSpeed{}
 }
 
-// generalPurpose reports whether the name of a type means the default one.
-func generalPurpose(name string) bool { return name == "" || name == "gp2" || name == "gp3" }
+// meansDefault reports whether the name of a type means the default one. AWS's magnetic types promise no speed, so
+// they do, unless Block Storage has a type with the name.
+func meansDefault(c *call, name string) bool {
+	if name == "standard" || name == "st1" || name == "sc1" {
+		t := volumes.FindType(c.state(), name)
+		return t == nil || !t.OpenTo(c.project)
+	}
+	return name == "" || name == "gp2" || name == "gp3"
+}
 
 // chooseVolumeType returns the id of the type for a new volume, or "" for that of its origin or the default.
 // Where that lacks the encryption or multiattach, it is the first type that has it. from may be nil.
 func chooseVolumeType(c *call, name string, encrypted, multiattach bool, from *volumes.Snapshot) (string, error) {
 	candidates := []*volumes.Type{volumes.FindType(c.state(), name)}
 	switch t := candidates[0]; {
-	case !generalPurpose(name) && (t == nil || !t.OpenTo(c.project)):
+	case !meansDefault(c, name) && (t == nil || !t.OpenTo(c.project)):
+		if name == "io1" || name == "io2" {
+			return "", unsupported("The volume type %s needs a type of Block Storage with that name.", name)
+		}
 		return "", refuse("UnknownVolumeType", "Unsupported volume type '%s' (want gp2, gp3 or the name of a type of "+
 			"Block Storage).", name)
-	case !generalPurpose(name):
+	case !meansDefault(c, name):
 	case !encrypted && !multiattach:
 		return "", nil
 	default:
@@ -101,7 +111,10 @@ type volumeView struct {
 	ID          string           `xml:"volumeId" filter:"volume-id"`
 	Size        int64            `xml:"size" filter:"size"`
 	SnapshotID  string           `xml:"snapshotId" filter:"snapshot-id"`
-	Zone        string           `xml:"availabilityZone" filter:"availability-zone,availability-zone-id"`
+	Zone        string           `xml:"availabilityZone" filter:"availability-zone"`
+	ZoneID      string           `xml:"availabilityZoneId" filter:"availability-zone-id"`
+	Owner       string           `xml:"ownerId"`
+	ARN         string           `xml:"volumeArn"`
 	Status      string           `xml:"status" filter:"status"`
 	CreateTime  string           `xml:"createTime" filter:"create-time"`
 	Attachments []volumeAttached `xml:"attachmentSet>item"`
@@ -115,7 +128,8 @@ type volumeView struct {
 func viewVolume(c *call, v *volumes.Volume) volumeView {
 	out := volumeView{ID: disks.id(v), Size: v.SizeGiB, SnapshotID: shortID("snap", v.Origin.SnapshotID), Zone: v.Zone,
 		Status: "available", CreateTime: timestamp(v.CreatedAt), Type: volumeTypeName(c, v), Encrypted: v.Encrypted,
-		MultiAttach: v.Multiattach, tagged: disks.tagsOf(c, v)}
+		MultiAttach: v.Multiattach, tagged: disks.tagsOf(c, v), ZoneID: v.Zone, Owner: c.account(),
+		ARN: c.arn("volume", disks.id(v))}
 	out.volumeSpeed = speedOf(out.Type)
 	for a := range volumes.VolumeAttachments(c.state(), v.ID) {
 		if out.Status = "in-use"; a.Disk != nil {
@@ -185,7 +199,8 @@ func deleteVolume(c *call, in *struct {
 func init() {
 	create("CreateVolume", volume.RuleCreate, createVolume, showCreated[createVolumeInput](disks, viewVolume)).
 		on(structs.KindQuota, "VolumeLimitExceeded").
-		differs("`gp2` and `gp3` are the default type; other names are types of Block Storage. `Encrypted` and " +
+		differs("`gp2` and `gp3` are the default type; other names are types of Block Storage. Without such a " +
+			"type, `standard`, `st1` and `sc1` are the default one, too. `Encrypted` and " +
 			"`MultiAttachEnabled` need a type that has the feature.")
 	write("DeleteVolume", volume.RuleDelete, deleteVolume).on(structs.KindInvalid, "IncorrectState").
 		differs("A volume with snapshots stays in Block Storage, and in the quota, until the last one is " +
@@ -198,6 +213,7 @@ func init() {
 		listing
 		VolumeID []string
 	}) (out answer, err error) {
+		in.anyPageSize = true
 		out.Volumes, out.paged, err = describe(c, disks, in.VolumeID, in.listing, viewVolume)
 		return out, err
 	})

@@ -92,7 +92,7 @@ func detachVolume(c *call, in *struct {
 	all = slices.DeleteFunc(all, func(a *volumes.Attachment) bool {
 		id := instanceID(c, a.InstanceID)
 		return a.Disk == nil || id == "" || in.InstanceID != "" && in.InstanceID != id ||
-			in.Device != "" && in.Device != ec2s.DeviceName(c.state(), a)
+			in.Device != "" && !sameDevice(in.Device, ec2s.DeviceName(c.state(), a))
 	})
 	switch {
 	case len(all) == 0:

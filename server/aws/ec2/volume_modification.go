@@ -17,6 +17,8 @@ type modificationView struct {
 	OriginalType string `xml:"originalVolumeType" filter:"original-volume-type"`
 	TargetSize   int64  `xml:"targetSize" filter:"target-size"`
 	TargetType   string `xml:"targetVolumeType" filter:"target-volume-type"`
+	OriginalIops int    `xml:"originalIops,omitempty" filter:"original-iops"`
+	TargetIops   int    `xml:"targetIops,omitempty" filter:"target-iops"`
 	Progress     int    `xml:"progress"`
 	StartTime    string `xml:"startTime" filter:"start-time"`
 }
@@ -26,7 +28,8 @@ func viewModification(c *call, v *volumes.Volume) modificationView {
 	known := ec2s.GetVolume(c.state(), v.ID)
 	m := known.Modification
 	out := modificationView{VolumeID: disks.id(v), State: "failed", OriginalSize: m.OriginalGiB,
-		OriginalType: m.OriginalType, TargetSize: m.TargetGiB, TargetType: known.Type, StartTime: timestamp(m.At)}
+		OriginalType: m.OriginalType, TargetSize: m.TargetGiB, TargetType: known.Type, StartTime: timestamp(m.At),
+		OriginalIops: speedOf(m.OriginalType).Iops, TargetIops: speedOf(known.Type).Iops}
 	switch {
 	case v.SizeGiB >= m.TargetGiB && v.TypeID == known.TypeID:
 		out.State, out.Progress = "completed", 100
@@ -62,7 +65,7 @@ func modifyVolume(c *call, in *struct {
 	}
 	record := &ec2s.Volume{ID: v.ID, Type: cmp.Or(in.VolumeType, name), TypeID: v.TypeID,
 		Modification: &ec2s.Modification{OriginalType: name, OriginalGiB: v.SizeGiB, TargetGiB: size, At: c.now()}}
-	if record.Type != name && (!generalPurpose(name) || !generalPurpose(record.Type)) {
+	if record.Type != name && (!meansDefault(c, name) || !meansDefault(c, record.Type)) {
 		id, err := chooseVolumeType(c, record.Type, v.Encrypted, false, nil)
 		if err != nil {
 			return out, err

@@ -27,6 +27,14 @@ func (c machines) completeSnapshot(volume string) string {
 	return id
 }
 
+func TestMagneticTypesAreTheDefault(t *testing.T) {
+	c := newNetworked(t)
+	id := c.availableVolume("Size", "1", "VolumeType", "standard")
+	require.Equal(t, "standard", c.do("DescribeVolumes").first("volumeType"))
+	require.Equal(t, "completed", c.do("ModifyVolume", "VolumeId", id, "VolumeType", "sc1").first("modificationState"))
+	require.EqualValues(t, volumes.DefaultTypeID, entity(c, disks, id).TypeID)
+}
+
 func TestAttachmentsKeepTheirDeviceNames(t *testing.T) {
 	c := newMachines(t)
 	id := c.running("BlockDeviceMapping.1.DeviceName", "/dev/sdz", "BlockDeviceMapping.1.Ebs.VolumeSize", "3",

@@ -23,6 +23,7 @@ func ownRouter(c *call, v *networks.Router) bool { return v.ProjectID == c.proje
 
 var vpcs = newKind(kind[networks.Router]{prefix: "vpc", resourceType: "vpc", errorName: "VpcID", table: "routers",
 	tagRule: network.Rule("update_router"), uuid: routerUUID, all: projectRouters, visible: ownRouter,
+	ofDefaultVPC: true,
 	rename: func(c *call, v *networks.Router, name string) error {
 		return updateIn(c, c.Network.Routers, v.ID, func(s *networks.RouterSpec) { s.Router.Name = resourceName(name) })
 	}})
@@ -138,7 +139,7 @@ func checkBorderGroup(c *call, name string) error {
 
 type createVPCInput struct {
 	blocksInput
-	InstanceTenancy  string `only:"default"`
+	InstanceTenancy  string `only:"default" lacks:"dedicated|host"`
 	TagSpecification tagSpecifications
 }
 
@@ -204,9 +205,6 @@ func describeVPCs(c *call, in *struct {
 	listing
 	VpcID []string
 }) (out vpcList, err error) {
-	if err := provideDefaultVPC(c, in.listing, "isDefault", "is-default"); err != nil {
-		return out, err
-	}
 	out.VPCs, out.paged, err = describe(c, vpcs, in.VpcID, in.listing, viewVPC)
 	return out, err
 }
@@ -278,8 +276,10 @@ func associateVPCBlock(c *call, in *struct {
 		return out, err
 	}
 	blocks, err := in.blocks(c)
-	if err != nil || len(blocks) != 1 {
-		return out, cmp.Or(err, combination("Give one of CidrBlock, Ipv6CidrBlock and AmazonProvidedIpv6CidrBlock."))
+	err = cmp.Or(err, exactlyOne("CidrBlock, Ipv6CidrBlock or AmazonProvidedIpv6CidrBlock", in.CidrBlock != "",
+		in.Ipv6CidrBlock != "", in.AmazonProvidedIpv6CidrBlock))
+	if err != nil {
+		return out, err
 	}
 	if blocks[0].Addr().Is6() && !ec2s.HasIPv6(c.state(), v) {
 		if err := extendGroupsToIPv6(c, v.ID); err != nil {
@@ -323,8 +323,8 @@ func init() {
 	create("CreateVpc", network.Rule("create_router"), createVPC, shownAs[createVPCInput](vpcs, viewVPC, answerVPC)).
 		on(structs.KindQuota, "VpcLimitExceeded").differs(local)
 	write("DeleteVpc", network.Rule("delete_router"), deleteVPC)
-	read("DescribeVpcs", get, describeVPCs).differs("Every router is a VPC. The filter `isDefault` makes the default " +
-		"VPC, if the caller may.")
+	read("DescribeVpcs", get, describeVPCs).differs("Every router is a VPC. A list can make the " +
+		"[default VPC](../aws.md#the-default-vpc).")
 	read("DescribeVpcAttribute", get, describeVPCAttribute)
 	write("ModifyVpcAttribute", update, modifyVPCAttribute).needsChange().
 		differs("With `EnableDnsHostnames`, the public DNS name of an instance is its address.")

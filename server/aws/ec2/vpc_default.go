@@ -99,25 +99,54 @@ func defaultSubnet(c *call, zone string) (*networks.Subnet, error) {
 	return makeDefaultSubnet(c, v, append(names, "")[0])
 }
 
-// provideDefaultVPC makes the default VPC for a list that has one of the filters with the value true: AWS's tools
-// take it for granted. A caller who may not make it, or has no quota, gets the list without it.
-func provideDefaultVPC(c *call, l listing, filters ...string) error {
-	asked := false
-	for _, f := range l.Filter {
-		asked = asked || slices.Contains(filters, f.Name) && slices.Equal(f.Value, []string{"true"})
+// asksForDefault reports whether a filter selects the default VPC or its subnets.
+func (l listing) asksForDefault() bool {
+	return slices.ContainsFunc(l.Filter, func(f filter) bool {
+		return slices.Contains([]string{"isDefault", "is-default", "default-for-az", "defaultForAz"}, f.Name) &&
+			slices.Equal(f.Value, []string{"true"})
+	})
+}
+
+// hasNetworks reports whether the project has a router, a subnet, or a network that an administrator shares. With a
+// further network, its requests to Compute that name none would become ambiguous, or get that one.
+func hasNetworks(c *call) bool {
+	for range subnets.all(c) {
+		return true
 	}
-	if !asked || c.dryRun || ec2s.DefaultVPC(c.state(), c.project) != "" ||
+	for n := range networks.NetworkSharing.To(c.state(), c.project) {
+		if !networks.Unsolicited(c.state(), n, c.project) {
+			return true
+		}
+	}
+	return len(vpcs.list(c)) > 0
+}
+
+var errNotShown = structs.Errorf(structs.KindNotFound, "The answer has no part of the default VPC.")
+
+// provideDefaultVPC makes the default VPC for a read, because AWS's tools take it for granted. It costs quota and a
+// public address, so the request must have asked for it or the project must be new, and shows must report that
+// the answer then has a part of it. If it cannot be made, the caller gets the answer without it.
+func provideDefaultVPC(c *call, asked bool, shows func() bool) error {
+	if c.dryRun || ec2s.DefaultVPC(c.state(), c.project) != "" || (!asked && hasNetworks(c)) ||
 		!c.caller.Can(network.Rule("create_router"), c.caller.Own()) {
 		return nil
 	}
 	err := c.atomically(func() error {
-		_, err := defaultVPC(c)
-		return err
-	})
-	if structs.IsKind(err, structs.KindQuota) || structs.IsKind(err, structs.KindForbidden) {
+		if _, err := defaultVPC(c); err != nil {
+			return err
+		}
+		if err := c.Network.EnsureDefaultGroup(c.ctx, c.caller); err != nil {
+			return err
+		}
+		if !shows() {
+			return errNotShown
+		}
 		return nil
+	})
+	if structs.Transient(err) {
+		return err
 	}
-	return err
+	return nil
 }
 
 func createDefaultVPC(c *call, _ *struct{}) ([]string, error) {

@@ -236,6 +236,25 @@ func TestDefaultVPC(t *testing.T) {
 		c.do("DescribeAccountAttributes", "AttributeName.1", "default-vpc").first("attributeValue"))
 }
 
+func TestNewProjectsListTheDefaultVPC(t *testing.T) {
+	c := newNetworked(t)
+	for _, line := range []string{"DescribeVpcs", "DescribeSubnets", "DescribeSecurityGroups", "DescribeRouteTables",
+		"DescribeInternetGateways", "DescribeNetworkAcls", "DescribeAccountAttributes",
+		"DescribeSecurityGroups GroupName.1 default",
+		"DescribeSecurityGroups Filter.1.Name group-name Filter.1.Value.1 default"} {
+		words := strings.Fields(line)
+		require.Regexp(t, `>vpc-[0-9a-f]{17}<`, c.ok(c.User("member", ""), words[0], words[1:]...).body, line)
+	}
+	before := c.Core.Stale().Index()
+	c.do("DescribeVpcs", "Filter.1.Name", "tag:Name", "Filter.1.Value.1", "mine")
+	require.Equal(t, before, c.Core.Stale().Index(), "a search for another VPC makes none")
+	own := c.do("CreateVpc", "CidrBlock", "10.0.0.0/16").all("vpcId")
+	require.Equal(t, own, c.do("DescribeVpcs").all("vpcId"))
+
+	neutron(c, c.User("admin", ""), c.o.Network.Networks, networks.Network{Shared: true})
+	require.Empty(t, c.ok(c.User("member", ""), "DescribeVpcs").all("vpcId"), "its instances use the shared network")
+}
+
 func TestNetworkAPIsResourcesAppear(t *testing.T) {
 	c := newNetworked(t)
 	router := neutron(c, c.member, c.o.Network.Routers,

@@ -130,7 +130,7 @@ func (s *Service) admit(project structs.ProjectID, size int64) (done func(), err
 }
 
 // receive stores a body for a bucket in a new blob on enough servers, and calls commit to refer to it.
-func (s *Service) receive(ctx context.Context, c policy.Caller, to *objects.Bucket, b *Body,
+func (s *Service) receive(ctx context.Context, c policy.Caller, to *objects.Bucket, b *Body, encrypt bool,
 	commit func(Data, objects.Piece) error) error {
 	if b.Size > MaxSize {
 		return invalid("EntityTooLarge", "One request can store %d GiB. Upload more in parts.", MaxSize>>30)
@@ -155,7 +155,11 @@ func (s *Service) receive(ctx context.Context, c policy.Caller, to *objects.Buck
 		return err
 	}
 	defer done()
-	w, err := s.store.Create(ctx, b.Size)
+	create := s.store.Create
+	if encrypt {
+		create = s.store.CreateEncrypted
+	}
+	w, err := create(ctx, b.Size)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -47,9 +48,28 @@ func (s *Service) Peek(ctx context.Context, name string) (*objects.Bucket, error
 	return objects.GetBucket(r, name), nil
 }
 
+// Exists reports whether there is a bucket, without authorization. It is false if the cluster cannot tell.
+func (s *Service) Exists(ctx context.Context, name string) bool {
+	if objects.GetBucket(s.core.Stale(), name) != nil {
+		return true
+	}
+	if checkName(name) != nil {
+		return false
+	}
+	b, _ := s.Peek(ctx, name) // this server may lag
+	return b != nil
+}
+
+// NewBucket has the settings with which a bucket begins.
+type NewBucket struct {
+	Tags      []objects.Pair
+	Grants    []objects.Grant
+	Ownership objects.Ownership
+}
+
 // CreateBucket makes a bucket in the caller's project. It changes nothing if the project has one of that name,
-// and is KindConflict if that one lacks the grants or tags of the request, or has further grants.
-func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string, p objects.Properties) error {
+// and is KindConflict if that one lacks a setting of the request, or has further grants.
+func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string, p NewBucket) error {
 	if err := c.Authorize(RuleManage, c.Own()); err != nil {
 		return err
 	}
@@ -58,8 +78,11 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 		return err
 	}
 	b := objects.Bucket{Name: name, ID: nomadlike.NewUUID(), ProjectID: c.ProjectID, CreatedAt: s.now(), Tags: p.Tags,
-		Grants: withoutOwner(p.Grants, c.ProjectID)}
-	if err := cmp.Or(checkName(name), checkTags(b.Tags, maxBucketTags), checkGrants(r, &b, b.Grants)); err != nil {
+		Grants: without(p.Grants, c.ProjectID), Ownership: p.Ownership}
+	if b.Ownership == objects.ObjectWriter && !settings.Reached(r, fsm.FormatVersions) {
+		b.Ownership = "" // has the same effect
+	}
+	if err := cmp.Or(checkName(name), checkSettings(&b), checkGrants(r, &b, b.Grants, nil)); err != nil {
 		return err
 	}
 	_, err = objects.BucketCreate.Propose(ctx, s.core, &objects.BucketCreateRequest{Bucket: b, Limits: s.Limits})
@@ -70,9 +93,11 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 	if err != nil || stored == nil || stored.ID == b.ID {
 		return err
 	}
-	if !hasAll(stored.Grants, b.Grants) || !hasAll(b.Grants, stored.Grants) || !hasAll(stored.Tags, b.Tags) {
+	sameGrants := hasAll(stored.Grants, b.Grants) && hasAll(b.Grants, stored.Grants)
+	sameOwnership := p.Ownership == "" || p.Ownership == cmp.Or(stored.Ownership, objects.ObjectWriter)
+	if !sameGrants || !sameOwnership || !hasAll(stored.Tags, b.Tags) {
 		return objects.Refuse(structs.KindConflict, "BucketAlreadyOwnedByYou",
-			"The project has this bucket already, with another ACL or other tags. They were not changed.")
+			"The project has this bucket already, with other grants, tags or ownership. They were not changed.")
 	}
 	return nil
 }
@@ -81,70 +106,57 @@ func hasAll[T comparable](list, wanted []T) bool {
 	return !slices.ContainsFunc(wanted, func(v T) bool { return !slices.Contains(list, v) })
 }
 
-// BucketChange has what to change in a bucket. Nil fields stay as they are.
-type BucketChange struct {
-	// Tags returns the new tags. It must not change the old ones.
-	Tags        func(old []objects.Pair) []objects.Pair
-	CORS        *[]objects.CORSRule
-	Lifecycle   *Lifecycle
-	PublicBlock **objects.PublicBlock // a pointer to nil removes it
+// checkSettings refuses invalid tags, and grants that the ownership would turn off.
+func checkSettings(b *objects.Bucket) error {
+	if b.Ownership == objects.OwnerEnforced && len(b.Grants) > 0 {
+		return invalid("InvalidBucketAclWithObjectOwnership", "A bucket with BucketOwnerEnforced can have no grants.")
+	}
+	for _, rule := range b.Expiry {
+		if err := checkTags(rule.Tags, maxObjectTags); err != nil {
+			return err
+		}
+	}
+	return checkTags(b.Tags, maxBucketTags)
 }
 
-// Lifecycle has the fields of objects.Bucket for expiry.
-type Lifecycle struct {
-	Rules    []objects.ExpiryRule
-	Document string
-}
-
-// UpdateBucket changes a bucket's settings.
-func (s *Service) UpdateBucket(ctx context.Context, c policy.Caller, name string, change BucketChange) error {
+// UpdateBucket changes a bucket's settings other than its grants. change gets a shallow copy, and may be called
+// more than once.
+func (s *Service) UpdateBucket(ctx context.Context, c policy.Caller, name string, change func(*objects.Bucket)) error {
 	return s.updateBucket(ctx, c, Manage, name, func(_ state.Reader, b *objects.Bucket) error {
-		if change.Tags != nil {
-			b.Tags = change.Tags(b.Tags)
-		}
-		if change.CORS != nil {
-			b.CORS = *change.CORS
-		}
-		if change.PublicBlock != nil {
-			b.PublicBlock = *change.PublicBlock
-		}
-		if l := change.Lifecycle; l != nil {
-			b.Expiry, b.Lifecycle = l.Rules, l.Document
-			for _, rule := range l.Rules {
-				if err := checkTags(rule.Tags, maxObjectTags); err != nil {
-					return err
-				}
-			}
-		}
-		return checkTags(b.Tags, maxBucketTags)
+		change(b)
+		return checkSettings(b)
 	})
 }
 
 // SetBucketGrants replaces a bucket's grants.
 func (s *Service) SetBucketGrants(ctx context.Context, c policy.Caller, name string, grants []objects.Grant) error {
 	return s.updateBucket(ctx, c, WriteACL, name, func(r state.Reader, b *objects.Bucket) error {
-		b.Grants = withoutOwner(grants, b.ProjectID)
-		return checkGrants(r, b, b.Grants)
+		old := b.Grants
+		b.Grants = without(grants, b.ProjectID)
+		return checkGrants(r, b, b.Grants, old)
 	})
 }
 
 func (s *Service) updateBucket(ctx context.Context, c policy.Caller, a Access, name string,
 	change func(state.Reader, *objects.Bucket) error) error {
-	_, err := fsm.Retry(ctx, s.core, func(r state.Reader) (none fsm.None, err error) {
+	if _, _, err := s.bucket(ctx, c, a, name); err != nil { // strangers must not delay the owner's turn
+		return err
+	}
+	return s.rewrite(ctx, Path{Bucket: name}, func(r state.Reader) error {
 		old, err := bucketIn(r, c, a, name)
 		if err != nil {
-			return none, err
+			return err
 		}
 		b := *old
 		if err := change(r, &b); err != nil {
-			return none, err
+			return err
 		}
-		return objects.BucketUpdate.Propose(ctx, s.core, &b)
+		_, err = objects.BucketUpdate.Propose(ctx, s.core, &b)
+		return err
 	})
-	return err
 }
 
-// DeleteBucket removes a bucket that has no objects, and aborts its uploads.
+// DeleteBucket removes a bucket that has no objects or versions, and aborts its uploads.
 func (s *Service) DeleteBucket(ctx context.Context, c policy.Caller, name string) error {
 	_, b, err := s.bucket(ctx, c, Manage, name)
 	if err == nil {

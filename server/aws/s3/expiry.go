@@ -21,12 +21,17 @@ func daysAfter(t structs.Time, days int) time.Time {
 	return t.Time().UTC().AddDate(0, 0, days+1).Truncate(day)
 }
 
-// Expires returns when the bucket's rules delete the object, and the id of the rule. The time is zero for never.
+// matches reports whether a version passes the filters of a rule.
+func (o Object) matches(r objects.ExpiryRule) bool {
+	return strings.HasPrefix(o.Key, r.Prefix) && o.Size >= r.MinSize && (r.BelowSize == 0 || o.Size < r.BelowSize) &&
+		hasAll(o.Tags, r.Tags)
+}
+
+// Expires returns when the bucket's rules delete the latest version of a key, and the id of the rule. The time is
+// zero for never, and for other versions.
 func (o Object) Expires() (at time.Time, rule string) {
 	for _, r := range o.Bucket.Expiry {
-		if r.Days == 0 && r.Date == 0 || !strings.HasPrefix(o.Key, r.Prefix) || o.Size < r.MinSize ||
-			r.BelowSize > 0 && o.Size >= r.BelowSize ||
-			slices.ContainsFunc(r.Tags, func(t objects.Pair) bool { return !slices.Contains(o.Tags, t) }) {
+		if (r.Days == 0 && r.Date == 0) || o.Superseded != 0 || !o.matches(r) {
 			continue
 		}
 		due := r.Date.Time()
@@ -40,16 +45,16 @@ func (o Object) Expires() (at time.Time, rule string) {
 	return at, rule
 }
 
-// Expires returns when the upload is aborted.
-func (u Upload) Expires() time.Time {
-	at := u.CreatedAt.Time().Add(UploadLife)
+// Expires returns when the upload is aborted, and the id of the rule if one is the reason.
+func (u Upload) Expires() (at time.Time, rule string) {
+	at = u.CreatedAt.Time().Add(UploadLife)
 	for _, r := range u.Bucket.Expiry {
 		if due := daysAfter(u.CreatedAt, r.UploadDays); r.UploadDays > 0 && strings.HasPrefix(u.Key, r.Prefix) &&
 			due.Before(at) {
-			at = due
+			at, rule = due, r.ID
 		}
 	}
-	return at
+	return at, rule
 }
 
 // expiryPeriod is how often the leader looks for expired objects and uploads.
@@ -70,27 +75,71 @@ func Expire(ctx context.Context, r state.Reader, p fsm.Proposer, now time.Time) 
 	}
 	for b := range state.Until(ctx, objects.Buckets(r)) {
 		for u := range state.Until(ctx, objects.UploadsFrom(r, b, "")) {
-			if upload := (Upload{u, b}); !now.Before(upload.Expires()) && err == nil {
+			upload := Upload{u, b}
+			if at, _ := upload.Expires(); !now.Before(at) && err == nil {
 				_, failed := objects.UploadAbort.Propose(ctx, p, new(upload.ref()))
 				note(failed)
 			}
 		}
-		if !slices.ContainsFunc(b.Expiry, func(r objects.ExpiryRule) bool { return r.Days > 0 || r.Date > 0 }) {
-			continue
-		}
-		var expired []objects.Deletion
-		for o := range state.Until(ctx, objects.ObjectsFrom(r, b, "")) {
-			if at, _ := (Object{o, b}).Expires(); !at.IsZero() && !now.Before(at) {
-				expired = append(expired, objects.Deletion{Key: o.Key, If: objects.Condition{Index: o.ModifyIndex}})
-			}
-		}
-		for some := range slices.Chunk(expired, deletionsAtOnce) {
+		for some := range slices.Chunk(expired(ctx, r, b, now), deletionsAtOnce) {
 			if err == nil {
 				_, failed := objects.Delete.Propose(ctx, p, &objects.DeleteRequest{Bucket: b.Ref(),
-					BucketIndex: b.ModifyIndex, Objects: some})
+					BucketIndex: b.ModifyIndex, Objects: some, Now: structs.TimeOf(now)})
 				note(failed)
 			}
 		}
 	}
 	return err
+}
+
+// expired returns the deletions that the rules of a bucket ask for.
+func expired(ctx context.Context, r state.Reader, b *objects.Bucket, now time.Time) (all []objects.Deletion) {
+	if !slices.ContainsFunc(b.Expiry, func(r objects.ExpiryRule) bool {
+		return r.Days > 0 || r.Date > 0 || r.NoncurrentDays > 0 || r.LoneMarkers
+	}) {
+		return nil
+	}
+	newer := 0 // superseded versions of the key that have data
+	for version := range state.Until(ctx, objects.VersionsFrom(r, b, "")) {
+		o := Object{version, b}
+		if o.isDue(r, now, newer) {
+			d := objects.Deletion{Key: o.Key, If: objects.Condition{Index: o.ModifyIndex}}
+			if o.Superseded != 0 || o.Marker { // a current object only gets a delete marker
+				d.Version = o.Version()
+			}
+			all = append(all, d)
+		}
+		if o.Superseded == 0 {
+			newer = 0
+		} else if !o.Marker {
+			newer++
+		}
+	}
+	return all
+}
+
+// isDue reports whether a rule deletes a version that has so many newer superseded ones.
+func (o Object) isDue(r state.Reader, now time.Time, newer int) bool {
+	if o.Superseded != 0 {
+		return slices.ContainsFunc(o.Bucket.Expiry, func(rule objects.ExpiryRule) bool {
+			return rule.NoncurrentDays > 0 && newer >= rule.KeepNoncurrent && o.matches(rule) &&
+				!now.Before(daysAfter(o.Superseded, rule.NoncurrentDays))
+		})
+	}
+	at, _ := o.Expires()
+	due := !at.IsZero() && !now.Before(at)
+	if !o.Marker {
+		return due
+	}
+	due = due || slices.ContainsFunc(o.Bucket.Expiry, func(rule objects.ExpiryRule) bool {
+		return rule.LoneMarkers && o.matches(rule)
+	})
+	return due && !o.hasOlder(r) // which would come back
+}
+
+func (o Object) hasOlder(r state.Reader) bool {
+	for next := range objects.VersionsFrom(r, o.Bucket, objects.AfterVersion(r, o.Bucket, o.Key, o.Bookmark())) {
+		return next.Key == o.Key
+	}
+	return false
 }

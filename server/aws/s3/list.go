@@ -37,6 +37,37 @@ func (s *Service) List(ctx context.Context, c policy.Caller, bucket string, l Li
 		func(from string) iter.Seq[*objects.Object] { return objects.ObjectsFrom(r, b, from) }), nil
 }
 
+// Versions returns versions and delete markers of a bucket. With afterID it begins after that version of the key
+// l.After. Public access shows no history, so it is enough only for a bucket without versioning.
+func (s *Service) Versions(ctx context.Context, c policy.Caller, bucket string, l Listing,
+	afterID string) (none Page[objects.Object], _ error) {
+	r, b, err := s.bucket(ctx, c, Read, bucket)
+	if err != nil {
+		return none, err
+	}
+	if b.Versioning != "" {
+		if err := authorize(r, c, Read, b, without(b.Grants, objects.Everyone)); err != nil {
+			return none, err
+		}
+		if afterID != "" && (l.After == "" || !objects.ValidVersion(afterID)) {
+			return none, invalid("InvalidArgument", "The marker of a version must be its id, with the marker of a key.")
+		}
+	}
+	return list(b, l, objects.AfterVersion(r, b, l.After, afterID), func(o *objects.Object) string { return o.Key },
+		func(from string) iter.Seq[*objects.Object] { return objects.VersionsFrom(r, b, from) }), nil
+}
+
+// NextVersion returns the afterID for the page that follows a page of Versions, or "".
+func NextVersion(page Page[objects.Object]) string {
+	if !page.Truncated {
+		return ""
+	}
+	if n := len(page.Items); n > 0 && page.Items[n-1].Key == page.Last {
+		return page.Items[n-1].Bookmark()
+	}
+	return objects.NullVersion // after a common prefix, any will do
+}
+
 // Uploads returns the unfinished uploads of a bucket. With afterID it begins after that upload of the key l.After.
 func (s *Service) Uploads(ctx context.Context, c policy.Caller, bucket string, l Listing,
 	afterID string) (Page[objects.Upload], error) {

@@ -4,18 +4,18 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // Path names an object.
-type Path struct{ Bucket, Key string }
+type Path struct {
+	Bucket, Key string
+	Version     string // "" is the current one; a new object cannot choose it
+}
 
 // Object is an object with its bucket.
 type Object struct {
@@ -23,21 +23,66 @@ type Object struct {
 	Bucket *objects.Bucket
 }
 
-// objectIn returns an object that the caller has an access to. Only those who may list the bucket learn that a
-// key is missing.
+// Version returns the id of the object's version, or "" in a bucket without versioning.
+func (o Object) Version() string { return o.Bucket.VersionOf(o.Object) }
+
+// MarkerError says that a path leads to a delete marker.
+type MarkerError struct {
+	error
+	Marker Object
+}
+
+// Unwrap returns objects.ErrNoKey, or ErrMarker if the path has named the version.
+func (e MarkerError) Unwrap() error { return e.error }
+
+// Errors for the version in a Path.
+var (
+	ErrMarker  = invalid("MethodNotAllowed", "The version is a delete marker, which can only be deleted.")
+	ErrVersion = invalid("InvalidArgument", "Invalid version id specified (want null, or one from the bucket's list).")
+)
+
+func checkVersion(b *objects.Bucket, id string) error {
+	if id == "" || id == objects.NullVersion || (b.Versioning != "" && objects.ValidVersion(id)) {
+		return nil
+	}
+	return ErrVersion
+}
+
+// objectIn returns an object that the caller has an access to.
 func objectIn(r state.Reader, c policy.Caller, a Access, p Path) (Object, error) {
+	if err := checkKey(p.Key); err != nil {
+		return Object{}, err
+	}
 	b := objects.GetBucket(r, p.Bucket)
 	if b == nil {
 		return Object{}, objects.ErrNoBucket
 	}
-	o := objects.GetObject(r, b, p.Key)
-	if o == nil {
-		return Object{}, cmp.Or(authorize(r, c, Read, b, b.Grants), objects.ErrNoKey)
+	o := objects.GetVersion(r, b, p.Key, p.Version)
+	if o == nil || o.Marker { // only those who may list the bucket learn that
+		return Object{}, cmp.Or(authorize(r, c, Read, b, b.Grants), missing(r, b, p, o))
 	}
-	if err := authorize(r, c, a, b, o.Grants); err != nil {
+	grants := o.Grants
+	if o.Superseded != 0 { // whoever replaces or deletes a public object wants to withdraw it
+		grants = without(grants, objects.Everyone)
+	}
+	if err := authorize(r, c, a, b, grants); err != nil {
 		return Object{}, err
 	}
 	return Object{o, b}, nil
+}
+
+// missing returns the error for a path without data. named is the delete marker that it names, or nil.
+func missing(r state.Reader, b *objects.Bucket, p Path, named *objects.Object) error {
+	if named != nil {
+		return MarkerError{ErrMarker, Object{named, b}}
+	}
+	if p.Version != "" {
+		return cmp.Or(checkVersion(b, p.Version), objects.ErrNoVersion)
+	}
+	if marker := objects.Latest(r, b, p.Key); marker != nil {
+		return MarkerError{objects.ErrNoKey, Object{marker, b}}
+	}
+	return objects.ErrNoKey
 }
 
 // Object returns an object if the caller has an access to it.
@@ -78,36 +123,44 @@ func (s *Service) Get(ctx context.Context, c policy.Caller, p Path, choose Selec
 // Open is Get for all data of an object.
 func (s *Service) Open(ctx context.Context, c policy.Caller, bucket, key string) (data io.ReadCloser, size int64,
 	err error) {
-	_, data, err = s.Get(ctx, c, Path{bucket, key}, func(o Object) (Range, error) {
-		size = o.Size
-		return Range{0, size}, nil
-	})
-	return data, size, err
+	o, data, err := s.Get(ctx, c, Path{Bucket: bucket, Key: key}, Whole)
+	if err != nil {
+		return nil, 0, err
+	}
+	return data, o.Size, nil
 }
+
+// Whole is the Select for all data.
+func Whole(o Object) (Range, error) { return Range{0, o.Size}, nil }
 
 // Target is an object to write.
 type Target struct {
 	Path
 	objects.Properties
-	If objects.Condition
+	If       objects.Condition
+	HandOver bool // the request has the ACL bucket-owner-full-control
 }
 
 // prepare checks a new object, and returns its bucket and properties. A writer from another project gets a
-// grant of full control.
+// grant of full control, unless it hands the object over to an owner who prefers that.
 func prepare(r state.Reader, c policy.Caller, t Target) (*objects.Bucket, objects.Properties, error) {
 	b, err := bucketIn(r, c, Write, t.Bucket)
 	if err != nil {
 		return nil, t.Properties, err
 	}
-	if t.Grants = withoutOwner(t.Grants, b.ProjectID); len(t.Grants) > 0 {
+	if t.Grants = without(t.Grants, b.ProjectID); len(t.Grants) > 0 {
 		err = authorize(r, c, Access{RuleManage, objects.Write}, b, b.Grants)
 	}
-	if c.ProjectID != b.ProjectID && !c.Can(RuleWrite, policy.Target{ProjectID: b.ProjectID}) {
-		t.Grants = append(withoutOwner(t.Grants, c.ProjectID),
+	if b.Encryption != nil {
+		t.Encrypted = true
+	}
+	handsOver := t.HandOver && b.Ownership == objects.OwnerPreferred
+	if c.ProjectID != b.ProjectID && !handsOver && !c.Can(RuleWrite, policy.Target{ProjectID: b.ProjectID}) {
+		t.Grants = append(without(t.Grants, c.ProjectID),
 			objects.Grant{ProjectID: c.ProjectID, Permission: objects.FullControl})
 	}
 	return b, t.Properties, cmp.Or(err, checkKey(t.Key), checkHeaders(t.Headers), checkTags(t.Tags, maxObjectTags),
-		checkGrants(r, b, t.Grants))
+		checkGrants(r, b, t.Grants, nil))
 }
 
 // Put stores an object. It checks what it can before it reads the body.
@@ -120,164 +173,75 @@ func (s *Service) Put(ctx context.Context, c policy.Caller, t Target, body *Body
 	if err != nil {
 		return Object{}, err
 	}
-	old := objects.GetObject(r, b, t.Key)
-	more := objects.Amount{Objects: 1 + properties.Excess(t.Key), Bytes: min(body.Size, MaxSize)}
-	if err := cmp.Or(t.If.Check(old), s.Limits.Check(r, b.ProjectID, more.Minus(old.Amount()))); err != nil {
+	req := &objects.PutRequest{Object: objects.Object{Properties: properties, Key: t.Key}, If: t.If}
+	return s.putData(ctx, r, c, b, req, body)
+}
+
+// putData stores a body as the data of the object in req.
+func (s *Service) putData(ctx context.Context, r state.Reader, c policy.Caller, b *objects.Bucket,
+	req *objects.PutRequest, body *Body) (Object, error) {
+	o := &req.Object
+	current := objects.GetObject(r, b, o.Key)
+	more := objects.Amount{Objects: 1 + o.Excess(o.Key), Bytes: min(body.Size, MaxSize)}
+	more = more.Minus(objects.Overwritten(r, b, o.Key, current).Amount())
+	if err := cmp.Or(req.If.Check(current), s.Limits.Check(r, b.ProjectID, more)); err != nil {
 		return Object{}, err
 	}
-	req := &objects.PutRequest{Bucket: b.Ref(), Fresh: true, If: t.If, Limits: s.Limits}
-	return Object{&req.Object, b}, s.receive(ctx, c, b, body, func(d Data, piece objects.Piece) error {
-		req.Object = objects.Object{Properties: properties, Key: t.Key, Size: d.Size, ETag: d.ETag, Modified: s.now(),
-			Checksum: d.Checksum, Pieces: []objects.Piece{piece}}
-		_, err := objects.Put.Propose(ctx, s.core, req)
-		return err
+	return Object{o, b}, s.receive(ctx, c, b, body, o.Encrypted, func(d Data, piece objects.Piece) error {
+		o.Size, o.ETag = d.Size, d.ETag
+		o.Checksum, o.Pieces = d.Checksum, []objects.Piece{piece}
+		req.Fresh = true
+		return s.commit(ctx, b, req)
 	})
 }
 
-// Copying says how to copy an object.
-type Copying struct {
-	Source                Path
-	Check                 func(Object) error // of the source; may be nil
-	KeepHeaders, KeepTags bool               // the source's, instead of the target's
-	Algorithm             string             // of a new checksum; "" keeps the source's
+// commit proposes a request, and gives its object the time and the version.
+func (s *Service) commit(ctx context.Context, b *objects.Bucket, req *objects.PutRequest) error {
+	req.Bucket, req.Limits = b.Ref(), s.Limits
+	req.Object.Modified = s.now()
+	result, err := objects.Put.Propose(ctx, s.core, req)
+	req.Object.VersionID = result.VersionID
+	return err
 }
 
-// checkInPlace refuses a copy of an object onto itself that asks for nothing, or whose metadata would be ignored.
-func (how Copying) checkInPlace(t Target) error {
-	if how.Source != t.Path || !how.KeepHeaders {
-		return nil
+// SetTags replaces an object's tags, and returns its Version.
+func (s *Service) SetTags(ctx context.Context, c policy.Caller, p Path, tags []objects.Pair) (string, error) {
+	if err := checkTags(tags, maxObjectTags); err != nil {
+		return "", err
 	}
-	hasMetadata := slices.ContainsFunc(t.Headers, func(h objects.Pair) bool {
-		return strings.HasPrefix(h.Key, MetaPrefix)
-	})
-	if hasMetadata || (how.KeepTags && how.Algorithm == "") {
-		return invalid("InvalidRequest", "A copy of an object onto itself needs the metadata directive REPLACE.")
-	}
-	return nil
-}
-
-// Copy makes an object that refers to the data of another one.
-func (s *Service) Copy(ctx context.Context, c policy.Caller, t Target, how Copying) (Object, error) {
-	return fsm.Retry(ctx, s.core, func(r state.Reader) (Object, error) {
-		b, properties, err := prepare(r, c, t)
-		if err != nil {
-			return Object{}, err
-		}
-		from, err := objectIn(r, c, Read, how.Source)
-		if err == nil && how.Check != nil {
-			err = how.Check(from)
-		}
-		if err == nil && how.KeepTags && len(from.Tags) > 0 {
-			_, err = objectIn(r, c, Inspect, how.Source)
-		}
-		if err != nil {
-			return Object{}, err
-		}
-		if from.Size > MaxSize {
-			return Object{}, invalid("InvalidRequest", "One request can copy %d GiB. Copy more in parts.", MaxSize>>30)
-		}
-		if err := how.checkInPlace(t); err != nil {
-			return Object{}, err
-		}
-		o := *from.Object
-		o.Meta, o.Key, o.Modified, o.Properties = structs.Meta{}, t.Key, s.now(), properties
-		if how.KeepHeaders {
-			o.Headers = from.Headers
-		}
-		if how.KeepTags {
-			o.Tags = from.Tags
-		}
-		if how.Algorithm != "" && how.Algorithm != o.Checksum.Algorithm {
-			d, err := s.digest(ctx, from, Range{0, o.Size}, how.Algorithm)
-			if err != nil {
-				return Object{}, err
-			}
-			o.Checksum, o.Pieces = d.Checksum, slices.Clone(o.Pieces)
-			for i := range o.Pieces {
-				o.Pieces[i].Checksum = ""
-			}
-		}
-		req := &objects.PutRequest{Bucket: b.Ref(), Object: o, If: t.If, Limits: s.Limits}
-		if how.Source == t.Path { // a change of headers must not undo a write
-			req.Index = from.ModifyIndex
-		}
-		_, err = objects.Put.Propose(ctx, s.core, req)
-		return Object{&o, b}, err
-	})
-}
-
-// digest reads a range of an object for its MD5 and checksum.
-func (s *Service) digest(ctx context.Context, o Object, part Range, algorithm string) (Data, error) {
-	data, err := s.store.Open(ctx, o.Pieces, part.Offset, part.Length)
-	if err != nil {
-		return Data{}, err
-	}
-	defer data.Close()
-	return (&Body{Reader: data, Size: part.Length, Algorithm: algorithm}).Copy(io.Discard)
-}
-
-// SetTags replaces an object's tags.
-func (s *Service) SetTags(ctx context.Context, c policy.Caller, p Path, tags []objects.Pair) error {
 	return s.update(ctx, c, Label, p, func(_ state.Reader, _ *objects.Bucket, to *objects.Properties) error {
 		to.Tags = tags
-		return checkTags(tags, maxObjectTags)
+		return nil
 	})
 }
 
-// SetGrants replaces an object's grants.
-func (s *Service) SetGrants(ctx context.Context, c policy.Caller, p Path, grants []objects.Grant) error {
+// SetGrants replaces an object's grants, and returns its Version.
+func (s *Service) SetGrants(ctx context.Context, c policy.Caller, p Path, grants []objects.Grant) (string, error) {
 	return s.update(ctx, c, WriteACL, p, func(r state.Reader, b *objects.Bucket, to *objects.Properties) error {
-		to.Grants = withoutOwner(grants, b.ProjectID)
-		return checkGrants(r, b, to.Grants)
+		old := to.Grants
+		to.Grants = without(grants, b.ProjectID)
+		return checkGrants(r, b, to.Grants, old)
 	})
 }
 
 func (s *Service) update(ctx context.Context, c policy.Caller, a Access, p Path,
-	change func(state.Reader, *objects.Bucket, *objects.Properties) error) error {
-	_, err := fsm.Retry(ctx, s.core, func(r state.Reader) (none fsm.None, err error) {
+	change func(state.Reader, *objects.Bucket, *objects.Properties) error) (version string, err error) {
+	if _, err := s.Object(ctx, c, a, p); err != nil { // strangers must not delay the owner's turn
+		return "", err
+	}
+	err = s.rewrite(ctx, p, func(r state.Reader) error {
 		o, err := objectIn(r, c, a, p)
 		if err != nil {
-			return none, err
+			return err
 		}
-		req := &objects.UpdateRequest{Properties: o.Properties, Bucket: o.Bucket.Ref(), Key: o.Key,
+		version = o.Version()
+		req := &objects.UpdateRequest{Properties: o.Properties, Bucket: o.Bucket.Ref(), Key: o.Key, Version: version,
 			Index: o.ModifyIndex, Limits: s.Limits}
 		if err := change(r, o.Bucket, &req.Properties); err != nil {
-			return none, err
+			return err
 		}
-		return objects.Update.Propose(ctx, s.core, req)
+		_, err = objects.Update.Propose(ctx, s.core, req)
+		return err
 	})
-	return err
-}
-
-// deletionsAtOnce keeps a request with the longest keys within one log entry.
-const deletionsAtOnce = 250
-
-// Delete removes objects, and returns an error or nil for each. A missing key is no error, unless it has a
-// condition. After an error of the whole call, some may be deleted.
-func (s *Service) Delete(ctx context.Context, c policy.Caller, bucket string, all []objects.Deletion) ([]error, error) {
-	_, b, err := s.bucket(ctx, c, Write, bucket)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range all {
-		if err := checkKey(d.Key); err != nil {
-			return nil, err
-		}
-	}
-	var results []error
-	for some := range slices.Chunk(all, deletionsAtOnce) {
-		result, err := objects.Delete.Propose(ctx, s.core, &objects.DeleteRequest{Bucket: b.Ref(), Objects: some})
-		if err != nil {
-			return nil, err
-		}
-		errs := make([]error, len(some))
-		for _, i := range result.Different {
-			errs[i] = objects.ErrPrecondition
-		}
-		for _, i := range result.Missing {
-			errs[i] = objects.ErrNoKey
-		}
-		results = append(results, errs...)
-	}
-	return results, nil
+	return version, err
 }

@@ -29,6 +29,8 @@ type Service struct {
 	store *objectstore.Store
 	Options
 
+	turns turns
+
 	mu        sync.Mutex
 	receiving map[structs.ProjectID]int64 // announced bytes of the running uploads to a project's buckets
 	downloads map[structs.ProjectID]*downloads
@@ -39,8 +41,8 @@ func New(core objectstore.Cluster, store *objectstore.Store, o Options) *Service
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	return &Service{core: core, store: store, Options: o, receiving: map[structs.ProjectID]int64{},
-		downloads: map[structs.ProjectID]*downloads{}}
+	return &Service{core: core, store: store, Options: o, turns: newTurns(),
+		receiving: map[structs.ProjectID]int64{}, downloads: map[structs.ProjectID]*downloads{}}
 }
 
 func (s *Service) now() structs.Time { return structs.TimeOf(s.Now()) }
@@ -66,12 +68,22 @@ var (
 	WriteACL = Access{RuleManage, objects.WriteACL}
 	Inspect  = Access{Rule: RuleRead}   // to read tags and settings
 	Label    = Access{Rule: RuleWrite}  // to change an object's tags
+	Destroy  = Access{Rule: RuleWrite}  // to delete a version for good
 	Manage   = Access{Rule: RuleManage} // to change or delete a bucket
 )
+
+// Effective returns the grants of a bucket or of one of its objects, unless its ownership turns them off.
+func Effective(b *objects.Bucket, grants []objects.Grant) []objects.Grant {
+	if b.Ownership == objects.OwnerEnforced {
+		return nil
+	}
+	return grants
+}
 
 // authorize decides with the grants of the bucket or of one of its objects. They have no effect while the bucket's
 // project or its domain is disabled or deleted.
 func authorize(r state.Reader, c policy.Caller, a Access, b *objects.Bucket, grants []objects.Grant) error {
+	grants = Effective(b, grants)
 	granted := func(to structs.ProjectID) bool {
 		if !slices.ContainsFunc(grants, func(g objects.Grant) bool {
 			return g.ProjectID == to && (g.Permission == a.Permission || g.Permission == objects.FullControl)
@@ -111,8 +123,9 @@ func (s *Service) bucket(ctx context.Context, c policy.Caller, a Access, name st
 	return r, b, err
 }
 
-// checkGrants refuses grants in a bucket that are not enforced, are blocked, or name no project.
-func checkGrants(r state.Reader, b *objects.Bucket, grants []objects.Grant) error {
+// checkGrants refuses grants in a bucket that are not enforced, are blocked, or name no project. One of the old
+// grants may name a deleted project, so that a client can write back what it has read.
+func checkGrants(r state.Reader, b *objects.Bucket, grants, old []objects.Grant) error {
 	if len(grants) > maxGrants {
 		return invalid("MalformedACLError", "An access control list can have %d grants.", maxGrants)
 	}
@@ -121,20 +134,23 @@ func checkGrants(r state.Reader, b *objects.Bucket, grants []objects.Grant) erro
 		case !slices.Contains([]objects.Permission{objects.Read, objects.Write, objects.ReadACL, objects.WriteACL,
 			objects.FullControl}, g.Permission):
 			return invalid("MalformedACLError", "Invalid permission %q.", g.Permission)
+		case b.Ownership == objects.OwnerEnforced:
+			return invalid("AccessControlListNotSupported", "The bucket allows no grants: it is BucketOwnerEnforced.")
 		case g.ProjectID == objects.Everyone && g.Permission != objects.Read:
 			return objects.Refuse(structs.KindNotSupported, "NotImplemented", "Everyone can only be granted READ.")
 		case g.ProjectID == objects.Everyone && b.PublicBlock != nil && b.PublicBlock.RefuseGrants:
 			return objects.Refuse(structs.KindForbidden, "AccessDenied", "The bucket has BlockPublicAcls.")
-		case g.ProjectID != objects.Everyone && identities.GetProject(r, g.ProjectID) == nil:
+		case g.ProjectID != objects.Everyone && identities.GetProject(r, g.ProjectID) == nil &&
+			!slices.Contains(old, g):
 			return invalid("InvalidArgument", "Invalid id %q in a grant (want the id of a project).", g.ProjectID)
 		}
 	}
 	return nil
 }
 
-// withoutOwner returns the grants to other projects. The owner always has full control.
-func withoutOwner(grants []objects.Grant, owner structs.ProjectID) []objects.Grant {
-	return slices.DeleteFunc(slices.Clone(grants), func(g objects.Grant) bool { return g.ProjectID == owner })
+// without returns the grants to other projects. The owner needs none: it always has full control.
+func without(grants []objects.Grant, project structs.ProjectID) []objects.Grant {
+	return slices.DeleteFunc(slices.Clone(grants), func(g objects.Grant) bool { return g.ProjectID == project })
 }
 
 func invalid(code, format string, args ...any) error {

@@ -18,7 +18,8 @@ import (
 // UploadPath names a multipart upload.
 type UploadPath struct {
 	Path
-	ID string
+	ID        string
+	Encrypted bool // the request expects that of the upload
 }
 
 // Upload is a multipart upload with its bucket.
@@ -37,6 +38,9 @@ func uploadIn(r state.Reader, c policy.Caller, a Access, p UploadPath) (u Upload
 	}
 	if u.Upload = objects.GetUpload(r, u.Bucket, p.Key, p.ID); u.Upload == nil {
 		return u, objects.ErrNoUpload
+	}
+	if p.Encrypted && !u.Encrypted {
+		return u, invalid("InvalidRequest", "The upload was begun without encryption.")
 	}
 	return u, nil
 }
@@ -62,14 +66,22 @@ func (s *Service) CreateUpload(ctx context.Context, c policy.Caller, t Target, k
 	return Upload{&u, b}, err
 }
 
+// CheckPartNumber refuses a number that no part can have.
+func CheckPartNumber(number int) error {
+	if number < 1 || number > MaxParts {
+		return invalid("InvalidArgument", "Part number must be an integer between 1 and %d, inclusive", MaxParts)
+	}
+	return nil
+}
+
 // partFor checks a part of size bytes, and returns its upload.
 func (s *Service) partFor(r state.Reader, c policy.Caller, p UploadPath, number int, size int64) (Upload, error) {
 	u, err := uploadIn(r, c, Write, p)
 	if err != nil {
 		return u, err
 	}
-	if number < 1 || number > MaxParts {
-		return u, invalid("InvalidArgument", "Part number must be an integer between 1 and %d, inclusive", MaxParts)
+	if err := CheckPartNumber(number); err != nil {
+		return u, err
 	}
 	more := objects.Amount{Objects: 1, Bytes: min(size, MaxSize)}
 	return u, s.Limits.Check(r, u.Bucket.ProjectID, more.Minus(objects.GetPart(r, u.Upload, number).Amount()))
@@ -80,6 +92,7 @@ func (s *Service) addPart(ctx context.Context, u Upload, part *objects.Part,
 	fresh bool) func(Data, objects.Piece) error {
 	return func(d Data, piece objects.Piece) error {
 		part.Blob, part.Size, part.ETag, part.Checksum, part.Modified = piece.Blob, d.Size, d.ETag, d.Checksum, s.now()
+		part.Key = piece.Key
 		_, err := objects.PartPut.Propose(ctx, s.core, &objects.PartRequest{Upload: u.ref(), Part: *part, Fresh: fresh,
 			Limits: s.Limits})
 		return err
@@ -103,11 +116,12 @@ func (s *Service) PutPart(ctx context.Context, c policy.Caller, p UploadPath, nu
 			body.Algorithm)
 	}
 	part := &objects.Part{Number: number}
-	return part, s.receive(ctx, c, u.Bucket, body, s.addPart(ctx, u, part, true))
+	return part, s.receive(ctx, c, u.Bucket, body, u.Encrypted, s.addPart(ctx, u, part, true))
 }
 
 // CopyPart makes a part of a range of an object. It refers to the data if the range is a whole piece. Otherwise
-// it copies the bytes, so that a small part cannot keep a large blob on the disks.
+// it copies the bytes, so that a small part cannot keep a large blob on the disks. The part is encrypted if its
+// upload or its source is.
 func (s *Service) CopyPart(ctx context.Context, c policy.Caller, p UploadPath, number int, source Path,
 	choose Select) (*objects.Part, error) {
 	part := &objects.Part{Number: number}
@@ -115,7 +129,7 @@ func (s *Service) CopyPart(ctx context.Context, c policy.Caller, p UploadPath, n
 		if _, err := uploadIn(r, c, Write, p); err != nil {
 			return nil, err
 		}
-		from, err := objectIn(r, c, Read, source)
+		from, err := sourceIn(r, c, source)
 		if err != nil {
 			return nil, err
 		}
@@ -127,9 +141,10 @@ func (s *Service) CopyPart(ctx context.Context, c policy.Caller, p UploadPath, n
 		if err != nil {
 			return nil, err
 		}
+		encrypt := u.Encrypted || from.Encrypted
 		var offset int64
 		for _, piece := range from.Pieces {
-			if (Range{offset, piece.Size}) == chosen {
+			if (Range{offset, piece.Size}) == chosen && encrypt == from.Encrypted {
 				d, err := s.digest(ctx, from, chosen, u.Checksum.Algorithm)
 				if err != nil {
 					return nil, err
@@ -144,7 +159,7 @@ func (s *Service) CopyPart(ctx context.Context, c policy.Caller, p UploadPath, n
 		}
 		defer data.Close()
 		body := &Body{Reader: data, Size: chosen.Length, Algorithm: u.Checksum.Algorithm}
-		return part, s.receive(ctx, c, u.Bucket, body, s.addPart(ctx, u, part, true))
+		return part, s.receive(ctx, c, u.Bucket, body, encrypt, s.addPart(ctx, u, part, true))
 	})
 }
 
@@ -181,8 +196,7 @@ func (s *Service) CompleteUpload(ctx context.Context, c policy.Caller, p UploadP
 	return fsm.Retry(ctx, s.core, func(r state.Reader) (Object, error) {
 		u, err := uploadIn(r, c, Write, p)
 		if err != nil && u.Bucket != nil {
-			o := objects.GetObject(r, u.Bucket, p.Key)
-			if o != nil && o.UploadID == p.ID && o.ETag == etagOf(want.Parts) {
+			if o := completed(r, u.Bucket, p); o != nil && o.ETag == etagOf(want.Parts) {
 				return Object{o, u.Bucket}, nil
 			}
 		}
@@ -199,9 +213,23 @@ func (s *Service) CompleteUpload(ctx context.Context, c policy.Caller, p UploadP
 			req.Numbers = append(req.Numbers, part.Number)
 		}
 		o.Modified = req.Now
-		_, err = objects.UploadComplete.Propose(ctx, s.core, req)
+		result, err := objects.UploadComplete.Propose(ctx, s.core, req)
+		o.VersionID = result.VersionID
 		return Object{o, u.Bucket}, err
 	})
+}
+
+// completed returns the version that an upload has become, or nil.
+func completed(r state.Reader, b *objects.Bucket, p UploadPath) *objects.Object {
+	for o := range objects.VersionsFrom(r, b, p.Key) {
+		if o.Key != p.Key {
+			break
+		}
+		if o.UploadID == p.ID && (o.Encrypted || !p.Encrypted) {
+			return o
+		}
+	}
+	return nil
 }
 
 // etagOf returns the ETag of an object of these parts.

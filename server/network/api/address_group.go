@@ -39,14 +39,11 @@ type addressChange func(context.Context, policy.Caller, structs.AddressGroupID,
 // action returns the route PUT /address-groups/{id}/NAME.
 func (k addressGroups) action(name string, change addressChange) []httpapi.Route {
 	handler := func(r *httpapi.Request) (any, error) {
-		key, value, err := decodeBody(r)
+		value, err := decodeArgument(r, "addresses")
 		if err != nil {
 			return nil, err
 		}
-		if key != "addresses" {
-			return nil, httpapi.BadRequest("Unable to find 'addresses' in request body")
-		}
-		prefixes, err := list(cidr)(value)
+		prefixes, err := list(cidrOrAddress)(value)
 		if err != nil {
 			return nil, httpapi.BadRequest("Invalid input for addresses. Reason: %s.", err)
 		}

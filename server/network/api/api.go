@@ -7,6 +7,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -84,7 +85,11 @@ func newKinds(s *network.Service) kinds {
 	k.groups = newResource(s.SecurityGroups, "security_group", "security_groups", "/security-groups",
 		commonAttributes(s.SecurityGroups, true, true), securityGroupAttributes(k.rules))
 	// as in Neutron, the first list of a project creates its default group
-	k.groups.beforeList = func(r *httpapi.Request) error { return s.EnsureDefaultGroup(r.Context(), r.Caller) }
+	k.groups.beforeList = func(r *httpapi.Request) error {
+		named, _ := text(255)(cmp.Or(r.Query().Get("project_id"), r.Query().Get("tenant_id"))) // "" if invalid
+		return s.EnsureDefaultGroupOf(r.Context(), r.Caller, cmp.Or(structs.ProjectID(named), r.Caller.ProjectID))
+	}
+	k.rules.beforeList = k.groups.beforeList
 	return k
 }
 

@@ -53,8 +53,8 @@ func TestServiceTypes(t *testing.T) {
 	_, own := c.network(member, "blue")
 	c.refuses(map[string]string{"n": n, "own": own}, []string{
 		`admin POST /ports 409 IpAddressGenerationFailure {"port": {"network_id": "<n>", "device_owner": "compute:far"}}`,
-		`admin PUT /subnets/<own> 400 InvalidSubnetServiceType {"subnet": {"service_types": ["web"]}}`,
-		`member PUT /subnets/<own> 403 PolicyNotAuthorized {"subnet": {"service_types": ["compute:nova"]}}`,
+		`admin PUT /subnets/<own> 400 InvalidSubnetServiceType {"subnet": {"service_types": [""]}}`,
+		`other PUT /subnets/<own> 404 SubnetNotFound {"subnet": {"service_types": ["compute:nova"]}}`,
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -38,6 +39,20 @@ func decodeBody(r *httpapi.Request) (key string, value any, err error) {
 		key, value = k, v
 	}
 	return key, value, nil
+}
+
+// decodeArgument returns the value under a key of an action's body. Like Neutron it ignores other keys.
+func decodeArgument(r *httpapi.Request, key string) (any, error) {
+	raw, err := decodeAny(r)
+	if err != nil {
+		return nil, err
+	}
+	body, _ := raw.(map[string]any)
+	value, has := body[key]
+	if !has {
+		return nil, httpapi.BadRequest("Unable to find '%s' in request body", key)
+	}
+	return value, nil
 }
 
 // decodeObject returns the object that a request has under the name of its resource.
@@ -179,14 +194,13 @@ func (k *resource[ID, T, S]) creations(r *httpapi.Request) (all []network.Creati
 // wantedRevision returns the revision that the If-Match header demands, or nil.
 func wantedRevision(r *httpapi.Request) (*int64, error) {
 	header := r.Header.Get("If-Match")
-	if header == "" {
+	if header == "" || header == "*" {
 		return nil, nil
 	}
-	number, ok := strings.CutPrefix(strings.TrimSpace(header), "revision_number=")
-	n, err := integer(0, 1<<62)(strings.Trim(number, `"`))
+	number, ok := strings.CutPrefix(strings.Trim(header, `" `), "revision_number=")
+	n, err := integer(math.MinInt, math.MaxInt)(strings.Trim(number, `"`))
 	if !ok || err != nil {
 		return nil, httpapi.BadRequest("Invalid If-Match header %q (want, for example, revision_number=3)", header)
 	}
-	revision := int64(n)
-	return &revision, nil
+	return new(int64(n)), nil
 }

@@ -44,7 +44,7 @@ type dnsAssignment struct {
 
 func dnsAssignments(v view, p *networks.Port) any {
 	all, domain := []dnsAssignment{}, network.PortDomain(v, p)
-	for _, ip := range p.FixedIPs {
+	for _, ip := range fixedIPsOf(p.FixedIPs) {
 		host := networks.AddressName(p.HostName(), ip.Address)
 		all = append(all, dnsAssignment{ip.Address, host, networks.FullName(host, domain)})
 	}

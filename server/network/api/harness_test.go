@@ -37,6 +37,10 @@ const (
 	serviceFor = "service@services"
 )
 
+// callers has the tokens by their names in tables of requests.
+var callers = map[string]string{"member": member, "manager": manager, "admin": admin, "service": serviceFor,
+	"other": other}
+
 type tokens struct{}
 
 func (tokens) Verify(text string) (*httpapi.Token, error) {
@@ -60,8 +64,8 @@ type cloud struct {
 func newCloud(t testing.TB) *cloud {
 	t.Helper()
 	c := &cloud{t: t, core: coretest.New()}
-	h, err := httpapi.NewHandler(c.core, Services(network.New(c.core, network.Options{})), httpapi.Options{
-		Auth: tokens{}})
+	options := network.Options{VLANs: []networks.VLANRange{{PhysicalNetwork: "tagged", First: 7, Last: 9}}}
+	h, err := httpapi.NewHandler(c.core, Services(network.New(c.core, options)), httpapi.Options{Auth: tokens{}})
 	require.NoError(t, err)
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)

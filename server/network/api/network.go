@@ -60,7 +60,7 @@ func networkAttributes() []networkAttribute {
 				}
 				return n.SegmentationID
 			},
-			set: with(optional(integer(1, 1<<24-1)), func(n *entity, id int) { n.SegmentationID = id })},
+			set: with(optional(integer(0, 1<<24-1)), func(n *entity, id int) { n.SegmentationID = id })},
 	}
 }
 

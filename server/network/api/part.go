@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -32,6 +33,9 @@ func (k *resource[ID, T, S]) partRoutes(update httpapi.Handler) []httpapi.Route 
 		routes[i].Handler = func(r *httpapi.Request) (any, error) {
 			above := r.Vars[k.parent.variable]
 			if err := k.parent.find(r, above); err != nil {
+				if r.Method == http.MethodPost { // Neutron applies the rule first
+					err = cmp.Or(r.Caller.Authorize(r.Route.Rule, network.PartOfOwn(r.Caller)), err)
+				}
 				return nil, err
 			}
 			if id := ID(r.Vars["id"]); id != "" {

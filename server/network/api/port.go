@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -28,7 +29,7 @@ func portAttributes() []portAttribute {
 			set: with(portMAC, func(p *spec, mac string) { p.Port.MAC = mac })},
 		{name: "fixed_ips", use: creates | updates, def: unset, filter: asFixedIP,
 			get:    func(_ view, p *entity) any { return fixedIPsOf(p.FixedIPs) },
-			set:    with(list(fixedIPWish), func(p *spec, ips []networks.FixedIP) { p.Port.FixedIPs = ips }),
+			set:    with(list(fixedIPWish), setFixedIPs),
 			absent: func(p *spec) { p.AutoAddresses = true }},
 		{name: "device_id", use: creates | updates | sorts, def: "", filter: exactly,
 			get: func(_ view, p *entity) any { return p.DeviceID },
@@ -76,12 +77,36 @@ type fixedIP struct {
 	Address  netip.Addr       `json:"ip_address"`
 }
 
+// fixedIPsOf returns addresses in Neutron's order, which is that of their text.
 func fixedIPsOf(ips []networks.FixedIP) []fixedIP {
 	all := []fixedIP{}
-	for _, ip := range ips {
+	for _, ip := range slices.SortedFunc(slices.Values(ips), byAddressText) {
 		all = append(all, fixedIP(ip))
 	}
 	return all
+}
+
+func byAddressText(a, b networks.FixedIP) int {
+	return strings.Compare(a.Address.String(), b.Address.String())
+}
+
+// setFixedIPs leaves the addresses that a port keeps in their stored order, if they arrive sorted. Clients send back
+// that list, which must not change the first address: the guest gets that one by DHCP.
+func setFixedIPs(p *networks.PortSpec, wishes []networks.FixedIP) {
+	position := func(wish networks.FixedIP) int {
+		return slices.IndexFunc(p.Port.FixedIPs, func(ip networks.FixedIP) bool { return ip.Address == wish.Address })
+	}
+	kept := slices.DeleteFunc(slices.Clone(wishes), func(wish networks.FixedIP) bool { return position(wish) < 0 })
+	if slices.IsSortedFunc(kept, byAddressText) {
+		slices.SortFunc(kept, func(a, b networks.FixedIP) int { return position(a) - position(b) })
+	}
+	wishes = slices.Clone(wishes)
+	for i, wish := range wishes {
+		if position(wish) >= 0 {
+			wishes[i], kept = kept[0], kept[1:]
+		}
+	}
+	p.Port.FixedIPs = wishes
 }
 
 // fixedIPWish decodes the wish for an address: the address, the subnet, or both.
@@ -155,16 +180,17 @@ type allowedPair struct {
 func addressPairs(_ view, p *networks.Port) any {
 	all := []allowedPair{}
 	for _, pair := range p.AddressPairs {
-		a := allowedPair{pair.MAC, pair.Prefix.String()}
-		if a.MAC == "" {
-			a.MAC = p.MAC
-		}
-		if pair.Prefix.IsSingleIP() {
-			a.Address = pair.Prefix.Addr().String()
-		}
-		all = append(all, a)
+		all = append(all, allowedPair{cmp.Or(pair.MAC, p.MAC), cmp.Or(pair.Text, shortPrefix(pair.Prefix))})
 	}
 	return all
+}
+
+// shortPrefix formats a prefix, without the length if it is a single address.
+func shortPrefix(p netip.Prefix) string {
+	if p.IsSingleIP() {
+		return p.Addr().String()
+	}
+	return p.String()
 }
 
 func addressPair(raw any) (pair networks.AddressPair, err error) {
@@ -174,6 +200,9 @@ func addressPair(raw any) (pair networks.AddressPair, err error) {
 	}
 	if pair.Prefix, err = cidrOrAddress(o["ip_address"]); err != nil {
 		return pair, err
+	}
+	if o["ip_address"] != shortPrefix(pair.Prefix) { // Terraform compares the text
+		pair.Text, _ = o["ip_address"].(string)
 	}
 	if mac, has := o["mac_address"]; has {
 		pair.MAC, err = macAddress(mac)

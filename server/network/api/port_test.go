@@ -2,10 +2,14 @@ package api
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // addresses returns the fixed addresses of a port.
@@ -211,4 +215,23 @@ func TestPortKeepsTheAddressOfItsFloatingIP(t *testing.T) {
 	wish := `{"subnet_id": "` + subnet + `"}`
 	c.put(member, "/ports/"+port, `{"port": {"fixed_ips": [`+wish+`, `+wish+`]}}`).want(200)
 	require.Equal(t, port, c.get(member, "/floatingips/"+address).json("floatingip")["port_id"])
+}
+
+// Answers sort the addresses as text. The guest keeps its first one when a client sends them back.
+func TestOrderOfFixedIPs(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	ids := c.runCases(`
+		member POST /ports {"port":{"network_id":"$net","fixed_ips":[{"ip_address":"10.0.0.9"}]}} -> 201 >p
+		member PUT /ports/$p {"port":{"fixed_ips":[{"ip_address":"10.0.0.9"},{"ip_address":"10.0.0.10"}]}} -> 200
+		member GET /ports/$p?fields=fixed_ips -> 200 "10.0.0.9"}]
+		member PUT /ports/$p {"port":{"fixed_ips":[{"ip_address":"10.0.0.10"},{"ip_address":"10.0.0.9"}]}} -> 200`)
+	stored := networks.GetPort(c.core.Stale(), structs.PortID(ids["p"]))
+	require.Equal(t, "10.0.0.9", stored.FixedIPs[0].Address.String())
+
+	for _, order := range [][]any{{"10.0.0.8", "10.0.0.9"}, {"10.0.0.9", "10.0.0.8"}} {
+		body := fmt.Sprintf(`{"port": {"fixed_ips": [{"ip_address": %q}, {"ip_address": %q}]}}`, order...)
+		c.put(member, "/ports/"+ids["p"], body).want(200)
+		require.Equal(t, order[0], networks.GetPort(c.core.Stale(), stored.ID).FixedIPs[0].Address.String())
+	}
 }

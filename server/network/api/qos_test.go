@@ -27,7 +27,8 @@ func TestQoS(t *testing.T) {
 		return c.post(token, policy+"/"+kind+"_rules", `{"`+kind+`_rule": {`+attributes+`}}`)
 	}
 	rule(member, "bandwidth_limit", `"max_kbps": 1`).refused(403, "PolicyNotAuthorized")
-	rule(other, "bandwidth_limit", `"max_kbps": 1`).refused(404, "QosPolicyNotFound")
+	rule(other, "bandwidth_limit", `"max_kbps": 1`).refused(403, "PolicyNotAuthorized")
+	rule("manager@p2", "bandwidth_limit", `"max_kbps": 1`).refused(404, "QosPolicyNotFound")
 	rule(manager, "bandwidth_limit", `"max_kbps": -1`).refused(400, "HTTPBadRequest")
 	rule(manager, "dscp_marking", `"dscp_mark": 9`).refused(400, "HTTPBadRequest")
 	rule(manager, "minimum_bandwidth", `"min_kbps": 1`).want(404)

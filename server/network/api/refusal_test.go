@@ -58,8 +58,7 @@ func (c *cloud) refuses(ids map[string]string, requests []string) {
 	before := c.snapshot()
 	for _, r := range requests {
 		fields := strings.SplitN(r, " ", 6)
-		token := map[string]string{"member": member, "manager": manager, "admin": admin, "service": serviceFor,
-			"other": other}[fields[0]]
+		token := callers[fields[0]]
 		text := ""
 		if len(fields) == 6 {
 			text = fields[5]

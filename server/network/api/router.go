@@ -115,10 +115,7 @@ func interfaceOf(r *httpapi.Request) (subnet structs.SubnetID, port structs.Port
 	if err != nil {
 		return "", "", err
 	}
-	o, err := object(raw, "subnet_id", "port_id", "router_id", "id")
-	if err != nil {
-		return "", "", httpapi.BadRequest("Invalid body for a router interface: %s", err)
-	}
+	o, _ := raw.(map[string]any) // Neutron ignores other keys
 	if id, has := o["subnet_id"]; has && id != nil {
 		if subnet, err = uuid[structs.SubnetID](id); err != nil {
 			return "", "", httpapi.BadRequest("Invalid input for subnet_id. Reason: %s.", err)
@@ -180,7 +177,7 @@ func routesIn(r *httpapi.Request) ([]networks.Route, error) {
 	if _, err := object(o, "routes!"); err != nil {
 		return nil, httpapi.BadRequest("Invalid input for router: %s", err)
 	}
-	routes, err := unique(route)(o["routes"])
+	routes, err := list(route)(o["routes"])
 	if err != nil {
 		return nil, httpapi.BadRequest("Invalid input for routes. Reason: %s.", err)
 	}

@@ -3,7 +3,6 @@ package api
 import (
 	"fmt"
 	"net/netip"
-	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -96,9 +95,9 @@ func ipVersion(raw any) (int, error) {
 
 func serviceType(raw any) (string, error) {
 	s, err := text(255)(raw)
-	if err != nil || !strings.HasPrefix(s, networks.OwnerCompute) && !strings.HasPrefix(s, "network:") {
+	if err != nil || s == "" {
 		return "", typed("InvalidSubnetServiceType", "Subnet service type %s does not correspond to a valid device "+
-			"owner (want compute:ZONE or network:NAME).", raw)
+			"owner (want, for example, compute:nova).", raw)
 	}
 	return s, nil
 }

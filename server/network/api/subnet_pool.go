@@ -74,12 +74,9 @@ func (k subnetPools) allRoutes() []httpapi.Route {
 	action := func(name, key string, do func(r *httpapi.Request, name string, value any) (any, error)) httpapi.Route {
 		return httpapi.Route{Method: http.MethodPut, Path: k.path + "/{id}/" + name, Rule: network.Rule(name),
 			Handler: func(r *httpapi.Request) (any, error) {
-				have, value, err := decodeBody(r)
+				value, err := decodeArgument(r, key)
 				if err != nil {
 					return nil, err
-				}
-				if have != key {
-					return nil, httpapi.BadRequest("Unable to find '%s' in request body", key)
 				}
 				return do(r, name, value)
 			}}
@@ -90,7 +87,7 @@ func (k subnetPools) allRoutes() []httpapi.Route {
 }
 
 func (k subnetPools) changePrefixes(r *httpapi.Request, action string, value any) (any, error) {
-	prefixes, err := list(cidr)(value)
+	prefixes, err := list(cidrOrAddress)(value)
 	if err != nil {
 		return nil, invalidValue("prefixes", err)
 	}

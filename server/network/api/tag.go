@@ -29,11 +29,11 @@ func (k *resource[ID, T, S]) tagRoutes() []httpapi.Route {
 
 // tagsIn decodes the tags in a body.
 func tagsIn(r *httpapi.Request) ([]string, error) {
-	key, value, err := decodeBody(r)
+	value, err := decodeArgument(r, "tags")
 	if err != nil {
 		return nil, err
 	}
-	if key != "tags" || value == nil {
+	if value == nil {
 		return nil, httpapi.BadRequest("Invalid tags body (want {\"tags\": [...]})")
 	}
 	tags, err := list(text(1 << 20))(value)

@@ -22,6 +22,9 @@ func (t topologies) routes() []httpapi.Route {
 }
 
 func pathProject(r *httpapi.Request) (structs.ProjectID, error) {
+	if r.Vars["project_id"] == "None" && r.Caller.ProjectID != "" { // from Python clients that name no project
+		return r.Caller.ProjectID, nil
+	}
 	p, err := text(255)(r.Vars["project_id"])
 	if err != nil {
 		return "", invalidValue("project_id", err)

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -32,7 +33,7 @@ func newTrunks(s *network.Service) trunks {
 				get: func(r view, v *entity) any { return networks.TrunkStatus(r, v) }},
 			{name: "sub_ports", use: creates, def: []string{},
 				get: func(_ view, v *entity) any { return subportsOf(v.Subports) },
-				set: with(list(subport), func(v *entity, all []networks.Subport) { v.Subports = all })},
+				set: with(newSubports, func(v *entity, all []networks.Subport) { v.Subports = all })},
 		}), s}
 }
 
@@ -59,12 +60,28 @@ func subport(raw any) (networks.Subport, error) {
 		return s, err
 	}
 	o, _ := raw.(map[string]any)
+	if o["segmentation_type"] == "inherit" {
+		return s, nil // the service replaces the VLAN 0
+	}
 	s.VLAN, err = integer(1, networks.MaxVLAN)(o["segmentation_id"])
 	if err != nil || o["segmentation_type"] != "vlan" {
 		return s, typed("InvalidInput", "Invalid input for operation: invalid subport %s (want segmentation_type "+
-			"vlan, and a segmentation_id from 1 to 4094).", raw)
+			"inherit, or vlan and a segmentation_id from 1 to 4094).", raw)
 	}
 	return s, nil
+}
+
+// newSubports decodes subports, and refuses a list that repeats a port or a tag.
+func newSubports(raw any) ([]networks.Subport, error) {
+	all, err := list(subport)(raw)
+	for i, s := range all {
+		for _, earlier := range all[:i] {
+			if s.PortID == earlier.PortID || (s.VLAN != 0 && s.VLAN == earlier.VLAN) {
+				return nil, fmt.Errorf("subport %s repeats the port_id or segmentation_id of another", s.PortID)
+			}
+		}
+	}
+	return all, err
 }
 
 // trunkDetails describes the trunk of a parent port.
@@ -82,8 +99,8 @@ func trunkDetails(r view, p *networks.Port) any {
 
 func (k trunks) allRoutes() []httpapi.Route {
 	return append(slices.Concat(k.routes(), k.updateRoute(k.update), k.tagRoutes()),
-		k.action("add_subports", subport, k.service.AddSubports),
-		k.action("remove_subports", subportID, k.service.RemoveSubports),
+		k.action("add_subports", newSubports, k.service.AddSubports),
+		k.action("remove_subports", list(subportID), k.service.RemoveSubports),
 		httpapi.Route{Method: http.MethodGet, Path: "/trunks/{id}/get_subports", Rule: network.Rule("get_subports"),
 			Handler: func(r *httpapi.Request) (any, error) {
 				all, err := k.service.Subports(r.Context(), r.Caller, structs.TrunkID(r.Vars["id"]))
@@ -95,18 +112,15 @@ func (k trunks) allRoutes() []httpapi.Route {
 type subportChange func(context.Context, policy.Caller, structs.TrunkID, []networks.Subport) (*networks.Trunk, error)
 
 // action returns the route PUT /trunks/{id}/NAME. Its answer is the trunk without a key around it.
-func (k trunks) action(name string, item decoder[networks.Subport], change subportChange) httpapi.Route {
+func (k trunks) action(name string, decode decoder[[]networks.Subport], change subportChange) httpapi.Route {
 	handler := func(r *httpapi.Request) (any, error) {
-		key, value, err := decodeBody(r)
+		value, err := decodeArgument(r, "sub_ports")
 		if err != nil {
 			return nil, err
 		}
-		if key != "sub_ports" {
-			return nil, httpapi.BadRequest("Unable to find 'sub_ports' in request body")
-		}
-		subports, err := list(item)(value)
+		subports, err := decode(value)
 		if err != nil {
-			return nil, invalidValue(key, err)
+			return nil, invalidValue("sub_ports", err)
 		}
 		v, err := change(r.Context(), r.Caller, structs.TrunkID(r.Vars["id"]), subports)
 		body, err := k.answer(r, v, err)

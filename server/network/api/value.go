@@ -14,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
+	"github.com/kilonova-cloud/kilonova/server/internal/oslo"
 	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
@@ -77,11 +78,8 @@ func text(max int) decoder[string] {
 }
 
 func boolean(raw any) (bool, error) {
-	switch strings.ToLower(fmt.Sprint(raw)) {
-	case "true", "1":
-		return true, nil
-	case "false", "0":
-		return false, nil
+	if on, ok := oslo.ParseBool(fmt.Sprint(raw)); ok {
+		return on, nil
 	}
 	return false, typed("InvalidInput", "Invalid input for operation: '%s' cannot be converted to boolean. Use true or "+
 		"false.", raw)

@@ -18,6 +18,7 @@ import (
 const (
 	aText       = `{"type": "string", "minLength": 1, "maxLength": 255}`
 	aName       = `{"type": "string", "maxLength": 255, "pattern": "\\S"}`
+	anyText     = `{"type": "string", "maxLength": 255}`
 	aTextOrNull = `{"type": ["string", "null"], "maxLength": 255}`
 	aUUID       = `{"type": "string", "format": "uuid"}`
 	aUUIDOrNull = `{"type": ["string", "null"], "format": "uuid"}`

@@ -35,7 +35,7 @@ func (s service) encryptionRoutes() []httpapi.Route {
 }
 
 func encryptionSchema(required ...string) *schema.Schema {
-	e := fields{"provider": aText, "control_location": `{"enum": ["front-end", "back-end"]}`, "cipher": aTextOrNull,
+	e := fields{"provider": anyText, "control_location": `{"enum": ["front-end", "back-end"]}`, "cipher": aTextOrNull,
 		"key_size": `{"type": ["integer", "string", "null"], "pattern": "^[0-9]+$", "minimum": 0, "maximum": 2147483647}`,
 	}.object()
 	e["additionalProperties"], e["required"] = true, append([]string{}, required...)

@@ -10,9 +10,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
-// someSpecs is the schema of extra specs and QoS specs. A null is stored as "".
+// someSpecs is the schema of extra specs and group specs. A null is stored as "".
 const someSpecs = `{"type": "object", "additionalProperties": false,
 	"patternProperties": {"^[a-zA-Z0-9_:.-]{1,255}$": ` + aTextOrNull + `}}`
+
+// looseSpecs also allows spaces and slashes in keys, as Cinder does for new types and for QoS specs.
+const looseSpecs = `{"type": "object", "additionalProperties": false,
+	"patternProperties": {"^[a-zA-Z0-9_:. /-]{1,255}$": ` + aTextOrNull + `}}`
 
 func (s service) extraSpecRoutes() []httpapi.Route {
 	const all, one = "/types/{id}/extra_specs", "/types/{id}/extra_specs/{key}"

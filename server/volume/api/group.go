@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -57,10 +58,30 @@ var groupListing = listing[volumes.Group]{key: "groups", linksKey: "group_links"
 		"name":              func(_ state.Reader, g *volumes.Group) any { return text(g.Name) },
 		"description":       func(_ state.Reader, g *volumes.Group) any { return text(g.Description) },
 		"status":            func(_ state.Reader, g *volumes.Group) any { return string(g.Status) },
-		"availability_zone": func(_ state.Reader, g *volumes.Group) any { return g.Zone },
+		"availability_zone": func(rd state.Reader, g *volumes.Group) any { return groupZone(rd, g) },
 		"group_type_id":     func(_ state.Reader, g *volumes.Group) any { return g.TypeID },
 		"created_at":        func(_ state.Reader, g *volumes.Group) any { return g.CreatedAt },
 	}}
+
+// defaultZone is Cinder's default availability zone, and that of hosts.
+const defaultZone = "nova"
+
+// groupZone returns the zone of a group. Clients need one also for a group that has not asked for
+// any, and whose volumes may therefore be in any zone.
+func groupZone(rd state.Reader, g *volumes.Group) string {
+	if g.Zone != "" {
+		return g.Zone
+	}
+	var zones []string
+	for store := range volumes.Stores(rd) {
+		if store.Zone == defaultZone {
+			return defaultZone
+		}
+		zones = append(zones, store.Zone)
+	}
+	slices.Sort(zones)
+	return cmp.Or(append(zones, defaultZone)...)
+}
 
 func viewGroupName(_ *httpapi.Request, _ state.Reader, g *volumes.Group) object {
 	return object{"id": g.ID, "name": g.Name}
@@ -68,7 +89,7 @@ func viewGroupName(_ *httpapi.Request, _ state.Reader, g *volumes.Group) object 
 
 func viewGroup(r *httpapi.Request, rd state.Reader, g *volumes.Group) object {
 	o := object{"id": g.ID, "name": g.Name, "description": g.Description, "status": g.Status, "group_type": g.TypeID,
-		"volume_types": g.VolumeTypes, "availability_zone": nullable(g.Zone), "created_at": body.Micros(g.CreatedAt)}
+		"volume_types": g.VolumeTypes, "availability_zone": groupZone(rd, g), "created_at": body.Micros(g.CreatedAt)}
 	add := adder(r, o)
 	add(14, "group_snapshot_id", nullable(g.SnapshotID))
 	add(14, "source_group_id", nullable(g.SourceID))

@@ -15,14 +15,16 @@ import (
 
 func (s service) groupTypeRoutes() []httpapi.Route {
 	const one, specs, spec = "/group_types/{id}", "/group_types/{id}/group_specs", "/group_types/{id}/group_specs/{key}"
+	const newName = `{"type": ["string", "null"], "maxLength": 255, "pattern": "^$|\\S"}` // "" keeps the name
 	return from(11, []httpapi.Route{
 		{Method: http.MethodGet, Path: "/group_types", Rule: volume.RuleAnyUser, Handler: s.listGroupTypes},
 		{Method: http.MethodPost, Path: "/group_types", Rule: volume.RuleCreateGroupType, Status: http.StatusAccepted,
 			Body: fields{"name!": aName, "description": aTextOrNull, "is_public": aBool,
-				"group_specs": orNull(someSpecs)}.in("group_type"), Handler: withBody("group_type", s.createGroupType)},
+				"group_specs": orNull(looseSpecs)}.in("group_type"),
+			Handler: withBody("group_type", s.createGroupType)},
 		{Method: http.MethodGet, Path: one, Rule: volume.RuleAnyUser, Handler: s.showGroupType},
 		{Method: http.MethodPut, Path: one, Rule: volume.RuleUpdateGroupType,
-			Body:    fields{"name": orNull(aName), "description": aTextOrNull, "is_public": aBool}.in("group_type"),
+			Body:    fields{"name": newName, "description": aTextOrNull, "is_public": aBool}.in("group_type"),
 			Handler: withBody("group_type", s.updateGroupType)},
 		{Method: http.MethodDelete, Path: one, Rule: volume.RuleDeleteGroupType, Status: http.StatusAccepted,
 			Handler: byID(s.DeleteGroupType)},

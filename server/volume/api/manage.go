@@ -38,7 +38,7 @@ func (s service) manageRoutesAt(ofVolumes, ofSnapshots string) []httpapi.Route {
 		{Method: http.MethodGet, Path: ofSnapshots + "/detail", Rule: volume.RuleListManageableSnapshots,
 			Handler: listSnapshots},
 		{Method: http.MethodPost, Path: ofSnapshots, Rule: volume.RuleManageSnapshot, Status: http.StatusAccepted,
-			Body: fields{"ref!": ref, "volume_id!": aUUID, "name": aTextOrNull, "description": aTextOrNull,
+			Body: fields{"ref!": orNull(ref), "volume_id!": aUUID, "name": aTextOrNull, "description": aTextOrNull,
 				"metadata": orNull(aMetadata)}.in("snapshot"), Handler: withBody("snapshot", s.manageSnapshot)},
 	}
 }
@@ -157,7 +157,7 @@ func (s service) manage(r *httpapi.Request, b manageBody) (any, error) {
 func (s service) manageSnapshot(r *httpapi.Request, b manageBody) (any, error) {
 	name, err := referenceName(b.Ref)
 	if err != nil {
-		return nil, err
+		return nil, s.afterPolicy(r, b.VolumeID, err)
 	}
 	snap, err := s.ManageSnapshot(r.Context(), r.Caller, name, volume.SnapshotSpec{VolumeID: b.VolumeID, Name: b.name(),
 		Description: b.description(), Metadata: b.Metadata})

@@ -27,7 +27,7 @@ func (s service) qosRoutes() []httpapi.Route {
 			Handler: withBody("qos_specs", s.createQoS)},
 		{Method: http.MethodGet, Path: one, Rule: volume.RuleShowQoS, Handler: s.showQoS},
 		{Method: http.MethodPut, Path: one, Rule: volume.RuleUpdateQoS,
-			Body: wrapped("qos_specs", json.RawMessage(someSpecs)), Handler: withBody("qos_specs", s.updateQoS)},
+			Body: wrapped("qos_specs", json.RawMessage(looseSpecs)), Handler: withBody("qos_specs", s.updateQoS)},
 		{Method: http.MethodDelete, Path: one, Rule: volume.RuleDeleteQoS, Status: http.StatusAccepted,
 			Handler: s.deleteQoS},
 		{Method: http.MethodPut, Path: one + "/delete_keys", Rule: volume.RuleDeleteQoS, Status: http.StatusAccepted,

@@ -20,7 +20,7 @@ func (s service) snapshotRoutes() []httpapi.Route {
 		{Method: http.MethodGet, Path: "/snapshots/detail", Rule: volume.RuleListSnapshots,
 			Handler: snapshotListing.handler(s.ListSnapshots, viewSnapshotDetail)},
 		{Method: http.MethodPost, Path: "/snapshots", Rule: volume.RuleCreateSnapshot, Status: http.StatusAccepted,
-			Body: fields{"volume_id!": aUUID, "force": aBool,
+			Body: fields{"volume_id!": aUUIDOrNull, "force": aBool,
 				"metadata": orNull(aMetadata)}.withLabels().in("snapshot"),
 			Handler: withBody("snapshot", s.createSnapshot)},
 		{Method: http.MethodGet, Path: "/snapshots/{id}", Rule: volume.RuleShowSnapshot, Handler: s.showSnapshot},

@@ -21,7 +21,7 @@ func (s service) typeRoutes() []httpapi.Route {
 	return append([]httpapi.Route{
 		{Method: http.MethodGet, Path: "/types", Rule: volume.RuleListTypes, Handler: s.listTypes},
 		{Method: http.MethodPost, Path: "/types", Rule: volume.RuleCreateType,
-			Body: fields{"name!": aName, "description": aTextOrNull, "extra_specs": someSpecs,
+			Body: fields{"name!": aName, "description": aTextOrNull, "extra_specs": looseSpecs,
 				publicKey: aBool}.in("volume_type"), Handler: withBody("volume_type", s.createType)},
 		{Method: http.MethodGet, Path: "/types/{id}", Rule: volume.RuleShowType, Handler: s.showType},
 		{Method: http.MethodPut, Path: "/types/{id}", Rule: volume.RuleUpdateType,

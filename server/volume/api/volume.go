@@ -246,7 +246,7 @@ func createVolumeSchema() *schema.Schema {
 	v["x-closed-from"] = 53
 	const ids = `{"type": ["string", "array"], "format": "uuid", "items": ` + aUUID + `}`
 	hints := `{"type": ["object", "null"], "properties": {"same_host": ` + ids + `, "different_host": ` + ids +
-		`, "local_to_instance": ` + aUUID + `}}`
+		`, "local_to_instance": ` + aUUIDOrNull + `}}`
 	return schema.Must(object{"type": "object", "additionalProperties": false, "required": []string{"volume"},
 		"properties": object{"volume": v, hintsKey: json.RawMessage(hints)}})
 }

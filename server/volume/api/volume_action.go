@@ -141,7 +141,17 @@ type migrateBody struct {
 
 func (s service) migrate(r *httpapi.Request, b migrateBody) (any, error) {
 	if err := checkHost(b.Host, b.Cluster); err != nil {
-		return nil, err
+		return nil, s.afterPolicy(r, volumeID(r), err)
 	}
 	return nil, s.Migrate(r.Context(), r.Caller, volumeID(r), b.Host, bool(b.Lock))
+}
+
+// afterPolicy returns the refusal of a value, unless the volume is missing or the route's rule
+// refuses the caller. Cinder checks these first.
+func (s service) afterPolicy(r *httpapi.Request, id structs.VolumeID, refusal error) error {
+	v, err := s.Volume(r.Context(), r.Caller, id)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(r.Caller.Authorize(r.Route.Rule, volume.Owner(v)), refusal)
 }

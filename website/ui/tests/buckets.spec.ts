@@ -65,6 +65,31 @@ test("files go into a bucket and come back, and a reader only reads", async ({ p
   await expect(page.getByText("No buckets yet.")).toBeVisible();
 });
 
+test("a deleted object returns from its versions", async ({ page, open, cloud }) => {
+  await cloud.api("demo", "PUT", "/v1/buckets/kept");
+  await cloud.sh(
+    "demo",
+    `echo old >note; kilonova api PUT '/v1/buckets/kept/object?key=note' -body note
+    eval "$(kilonova aws credentials -env)"
+    curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" -X PUT \
+      -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -d '<V><Status>Enabled</Status></V>' '${cloud.url}/kept?versioning='`,
+  );
+  const note = page.getByRole("link", { name: "note", exact: true });
+  await open("demo", "buckets/kept");
+  await press(page, "Delete note");
+  await expect(page.getByText("Its versions stay")).toBeVisible();
+  await answer(page, "Delete");
+  await expect(page.getByText("No objects here.")).toBeVisible();
+  await press(page, "Show versions");
+  expect(await downloaded(page, note)).toMatchObject({ text: "old\n" });
+  await audit(page, "bucket-versions");
+  const marker = row(page, /delete marker/);
+  await marker.getByRole("button").click();
+  await answer(page, "Delete");
+  await press(page, "Hide versions");
+  await expect(row(page, /^note 4 B/)).toBeVisible();
+});
+
 test("a long folder has pages, and the filter searches all of them", async ({ page, open, cloud }) => {
   await cloud.api("demo", "PUT", "/v1/buckets/logs");
   await open("demo", "buckets/logs");

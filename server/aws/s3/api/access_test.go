@@ -39,8 +39,15 @@ func (c *cloud) sample(u awstest.User, request, upload, etag string) *http.Reque
 			"</CORSRule></C>",
 		"PutBucketLifecycleConfiguration": "<L><Rule><Status>Enabled</Status><Expiration><Days>1</Days></Expiration>" +
 			"</Rule></L>",
-		"CompleteMultipartUpload": completion(etag),
-		"PutPublicAccessBlock":    "<P/>",
+		"CompleteMultipartUpload":            completion(etag),
+		"PutPublicAccessBlock":               "<P/>",
+		"PutBucketLogging":                   "<L/>",
+		"PutBucketNotificationConfiguration": "<N/>",
+		"PutBucketAccelerateConfiguration":   "<A><Status>Suspended</Status></A>",
+		"PutBucketRequestPayment":            "<P><Payer>BucketOwner</Payer></P>",
+		"PutBucketVersioning":                "<V><Status>Enabled</Status></V>",
+		"PutBucketOwnershipControls":         ownershipOf("ObjectWriter"),
+		"PutBucketEncryption":                encryptionOf(aes256),
 	}[requests[request].name], headers...)
 }
 
@@ -121,7 +128,7 @@ func TestGrants(t *testing.T) {
 	require.Equal(t, "AccessDenied", slow().first("Code"))
 
 	c.refused("InvalidArgument", c.owner, "PUT /box?acl", "", "X-Amz-Grant-Read", "id=nobody")
-	c.refused("NotImplemented", c.owner, "PUT /box?acl", "", "X-Amz-Grant-Read", "id=*")
+	c.refused("InvalidArgument", c.owner, "PUT /box?acl", "", "X-Amz-Grant-Read", "id=*")
 	c.refused("NotImplemented", c.owner, "PUT /box?acl", "", "X-Amz-Grant-Write", "uri="+allUsers)
 	c.refused("NotImplemented", c.owner, "PUT /box?acl", "", "X-Amz-Acl", "public-read-write")
 	c.ok(c.owner, "GET /box", "", "X-Amz-Expected-Bucket-Owner", ec2s.AccountID(c.owner.Project))
@@ -141,8 +148,6 @@ func TestPublicRead(t *testing.T) {
 	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Acl", "public-read")
 	require.Len(t, c.ok(anonymous, "GET "+host+"/", "").all("Key"), 2)
 	c.refused("AccessDenied", anonymous, "DELETE "+host+"/public", "")
-	pathStyle := c.request(anonymous, "GET /box/public", "")
-	require.False(t, restAPI{&Options{Service: c.service, Domain: domain}}.Claims(pathStyle))
 
 	// The buckets of a deleted project remain, for administrators alone.
 	admin := c.User("admin", "")
@@ -167,16 +172,14 @@ func TestRevokedKeyEndsAnUpload(t *testing.T) {
 func TestNothingIsAcceptedAndIgnored(t *testing.T) {
 	c := newCloud(t)
 	c.ok(c.owner, "PUT /box/k", "x")
-	for _, line := range []string{"PUT /box?policy", "PUT /box?encryption", "PUT /box?versioning",
-		"PUT /box?object-lock", "PUT /box?website", "PUT /box?replication", "PUT /box?logging", "PUT /box?notification",
-		"GET /box?unknown", "PUT /box?ownershipControls", "POST /box/k?select&select-type=2", "PUT /box/k?retention",
-		"GET /box/k?torrent", "DELETE /box?policy", "DELETE /box/k?acl"} {
+	for _, line := range []string{"PUT /box?policy", "PUT /box?object-lock", "PUT /box?website", "PUT /box?replication",
+		"POST /box/k?select&select-type=2", "PUT /box/k?retention", "GET /box/k?torrent", "GET /box?metrics&id=1"} {
 		require.Equal(t, http.StatusNotImplemented, c.refused("NotImplemented", c.owner, line, "").status)
 	}
-	for _, name := range []string{"Server-Side-Encryption", "Server-Side-Encryption-Customer-Key", "Object-Lock-Mode",
-		"Storage-Class", "Write-Offset-Bytes"} {
-		c.refused("NotImplemented", c.owner, "PUT /box/k", "y", "X-Amz-"+name, "1")
-		c.refused("NotImplemented", c.owner, "PUT /box/k?x-amz-"+name+"=1", "y")
+	for name, value := range map[string]string{"Server-Side-Encryption": "aws:kms", "Object-Lock-Mode": "GOVERNANCE",
+		"Server-Side-Encryption-Customer-Key": "1", "Storage-Class": "GLACIER", "Write-Offset-Bytes": "1"} {
+		c.refused("NotImplemented", c.owner, "PUT /box/k", "y", "X-Amz-"+name, value)
+		c.refused("NotImplemented", c.owner, "PUT /box/k?x-amz-"+name+"="+value, "y")
 	}
 	c.refused("NotImplemented", c.owner, "PUT /new", "", "X-Amz-Bucket-Object-Lock-Enabled", "true")
 	c.ok(c.owner, "PUT /new", "", "X-Amz-Bucket-Object-Lock-Enabled", "False")
@@ -219,7 +222,7 @@ func TestCORS(t *testing.T) {
 	c.ok(c.owner, "PUT /box?cors", "<C><CORSRule><AllowedOrigin>https://*.example.org</AllowedOrigin>"+
 		"<AllowedMethod>PUT</AllowedMethod><AllowedHeader>x-amz-*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>"+
 		"</CORSRule></C>")
-	for _, target := range []string{host, "/box/k?AWSAccessKeyId=a&Signature=b&Expires=1"} {
+	for _, target := range []string{host, "/box/k", "/box", "/box/k?AWSAccessKeyId=a&Signature=b&Expires=1"} {
 		r := ask(target, app, "PUT", "X-Amz-Acl")
 		require.Equal(t, []any{http.StatusOK, app, "X-Amz-Acl", ""}, []any{r.status,
 			r.Get("Access-Control-Allow-Origin"), r.Get("Access-Control-Allow-Headers"),
@@ -255,11 +258,11 @@ func TestUnusableHeadersAreRefused(t *testing.T) {
 	parts := completion(c.ok(c.owner, "PUT "+upload+"&partNumber=1", "x").Get("ETag"))
 	for _, test := range [][]string{ // the code, the request, its body and headers
 		{"InvalidArgument", "PUT /box/k", "", copySource, ""},
-		{"NotImplemented", "PUT /box/k", "", copySource, "box/k", copySource + "-Range", "bytes=0-0"},
+		{"InvalidArgument", "PUT /box/k", "", copySource, "box/k", copySource + "-Range", "bytes=0-0"},
 		{"InvalidArgument", "PUT /box/k", "", "If-Match", ""},
 		{"InvalidArgument", "DELETE /box/k", "", "If-Match", ","},
 		{"InvalidArgument", "PUT /box/k", "", "If-Match", strings.Repeat(`",`, maxLine)},
-		{"NotImplemented", "PUT /box/k", "", "If-None-Match", ""},
+		{"InvalidArgument", "PUT /box/k", "", "If-None-Match", ""},
 		{"BadDigest", "PUT /box/k?content-md5=JfnnlDI7RTiF9RgfG2JNCw%3D%3D", "other"},
 		{"BadDigest", "PUT /box/k?Content-MD5=JfnnlDI7RTiF9RgfG2JNCw%3D%3D", "other"},
 		{"InvalidArgument", "PUT /box/k?content-type=image/png", "", "Content-Type", "text/html"},
@@ -346,4 +349,59 @@ func TestRateLimits(t *testing.T) {
 	c.ok(c.owner, "PUT /box/a", "1")
 	require.Equal(t, "SlowDown", c.do(c.owner, "PUT /box/b", "1").first("Code"))
 	require.Equal(t, "NoSuchKey", c.do(c.owner, "GET /box/b", "").first("Code"))
+}
+
+func TestUnsignedPathsHideNothingElse(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /box/logo.png", "hello", "X-Amz-Acl", "public-read")
+	c.ok(c.owner, "PUT /box/private", "x")
+	require.Equal(t, "hello", c.ok(anonymous, "GET /box/logo.png?v=2", "").body)
+	c.refused("AccessDenied", anonymous, "GET /box/private", "")
+	c.refused("AccessDenied", anonymous, "PUT /box/logo.png", "")
+	api := restAPI{&Options{Service: c.service, Others: func() []*httpapi.Service {
+		return []*httpapi.Service{{Prefix: "/image/v2"}}
+	}}}
+	for _, name := range []string{"image", "console", "services"} {
+		c.ok(c.owner, "PUT /"+name, "")
+		require.False(t, api.Claims(c.request(anonymous, "GET /"+name+"/k", "")), name)
+	}
+	require.False(t, api.Claims(c.request(anonymous, "GET /missing/k", "")))
+	for _, header := range []string{"X-Auth-Token", "X-Instance-Id"} {
+		require.False(t, api.Claims(c.request(anonymous, "GET /box/k", "", header, "1")), header)
+	}
+}
+
+func ownershipOf(value string) string { return nested(value, "O", "Rule", "ObjectOwnership") }
+
+func TestOwnership(t *testing.T) {
+	c := newCloud(t)
+	const put = "PUT /box?ownershipControls"
+	partner := c.User("member", "")
+	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Grant-Write", "id="+string(partner.Project))
+	c.ok(c.owner, "PUT /box/public", "x", "X-Amz-Acl", "public-read")
+	c.ok(c.owner, put, ownershipOf("BucketOwnerPreferred"))
+	c.ok(partner, "PUT /box/kept", "x")
+	c.ok(partner, "GET /box/kept", "")
+	c.ok(partner, "PUT /box/given", "x", "X-Amz-Acl", handOver)
+	c.refused("AccessDenied", partner, "GET /box/given", "")
+
+	c.refused("InvalidBucketAclWithObjectOwnership", c.owner, put, ownershipOf("BucketOwnerEnforced"))
+	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Acl", "private")
+	c.ok(c.owner, put, ownershipOf("BucketOwnerEnforced"))
+	c.refused("AccessDenied", partner, "GET /box/kept", "")
+	c.refused("AccessDenied", anonymous, "GET /box/public", "")
+	require.Len(t, c.ok(c.owner, "GET /box/public?acl", "").all("Permission"), 1)
+	for _, line := range []string{"PUT /box/k", "PUT /box/k?acl", "PUT /box?acl", "POST /box/k?uploads"} {
+		c.refused("AccessControlListNotSupported", c.owner, line, "", "X-Amz-Acl", "public-read")
+		c.ok(c.owner, line, "", "X-Amz-Acl", handOver)
+	}
+	c.ok(c.owner, "DELETE /box?ownershipControls", "")
+	c.ok(anonymous, "GET /box/public", "")
+
+	c.ok(c.owner, "PUT /box", "", ownershipHeader, "ObjectWriter")
+	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /box", "", ownershipHeader, "BucketOwnerEnforced")
+	c.refused("InvalidBucketAclWithObjectOwnership", c.owner, "PUT /new", "", ownershipHeader, "BucketOwnerEnforced",
+		"X-Amz-Acl", "public-read")
+	c.ok(c.owner, "PUT /new", "", ownershipHeader, "ObjectWriter")
+	require.Equal(t, "ObjectWriter", c.ok(c.owner, "GET /new?ownershipControls", "").first("ObjectOwnership"))
 }

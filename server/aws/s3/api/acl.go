@@ -32,25 +32,38 @@ func init() {
 		if err != nil {
 			return nil, err
 		}
+		c.setVersion(o.Version())
 		return viewACL(o.Bucket, o.Grants), nil
-	})
+	}).versioned()
 	define("PutObjectAcl", "PUT /BUCKET/KEY?acl", s3.RuleManage, func(c *call) (any, error) {
 		o, err := c.s3.Object(c.Context(), c.Caller, s3.WriteACL, c.Path)
 		if err != nil {
 			return nil, err
 		}
 		return c.putACL(o.Bucket, func(grants []objects.Grant) error {
-			return c.s3.SetGrants(c.Context(), c.Caller, c.Path, grants)
+			version, err := c.s3.SetGrants(c.Context(), c.Caller, c.Path, grants)
+			c.setVersion(version)
+			return err
 		})
-	}).differs(note)
+	}).versioned().differs(note)
 }
 
 const allUsers = "http://acs.amazonaws.com/groups/global/AllUsers"
 
+// handOver is the canned ACL with which a writer leaves an object to the bucket's project.
+const handOver = "bucket-owner-full-control"
+
+var (
+	cannedACLs = choiceOf("private public-read "+handOver,
+		"public-read-write authenticated-read aws-exec-read bucket-owner-read log-delivery-write")
+	groups = choiceOf(allUsers,
+		"http://acs.amazonaws.com/groups/global/AuthenticatedUsers http://acs.amazonaws.com/groups/s3/LogDelivery")
+)
+
 type grantee struct {
-	Namespace            string `xml:"xmlns:xsi,attr"`
-	Type                 string `xml:"xsi:type,attr"`
-	ID, DisplayName, URI string `xml:",omitempty"`
+	Namespace                          string `xml:"xmlns:xsi,attr"`
+	Type                               string `xml:"xsi:type,attr"`
+	ID, DisplayName, URI, EmailAddress string `xml:",omitempty"`
 }
 
 type grant struct {
@@ -70,6 +83,7 @@ type accessControl struct {
 
 func viewACL(b *objects.Bucket, grants []objects.Grant) root {
 	v := accessControl{Owner: ownerOf(b)}
+	grants = s3.Effective(b, grants)
 	for _, g := range append([]objects.Grant{{ProjectID: b.ProjectID, Permission: objects.FullControl}}, grants...) {
 		to := grantee{Type: "CanonicalUser", ID: string(g.ProjectID), DisplayName: string(g.ProjectID)}
 		if g.ProjectID == objects.Everyone {
@@ -83,10 +97,15 @@ func viewACL(b *objects.Bucket, grants []objects.Grant) root {
 
 func (g grant) stored() (objects.Grant, error) {
 	switch to := g.Grantee; {
-	case to.URI == allUsers:
-		return objects.Grant{ProjectID: objects.Everyone, Permission: g.Permission}, nil
-	case to.URI != "" || to.ID == "" || to.ID == string(objects.Everyone):
-		return objects.Grant{}, notImplemented("A grantee must be the id of a project, or the group AllUsers.")
+	case to.URI != "" && to.ID != "":
+		return objects.Grant{}, invalid("MalformedACLError", "A grantee cannot have both an id and a URI.")
+	case to.URI != "":
+		err := groups.check("InvalidArgument", "group", to.URI)
+		return objects.Grant{ProjectID: objects.Everyone, Permission: g.Permission}, err
+	case to.ID == "" && to.EmailAddress != "":
+		return objects.Grant{}, notImplemented("A grantee cannot be an e-mail address (want the id of a project).")
+	case to.ID == "" || to.ID == string(objects.Everyone):
+		return objects.Grant{}, badArgument("A grantee must be the id of a project, or the group AllUsers.")
 	}
 	return objects.Grant{ProjectID: structs.ProjectID(g.Grantee.ID), Permission: g.Permission}, nil
 }
@@ -124,10 +143,14 @@ func (c *call) grantsInHeaders() (grants []objects.Grant, found bool, err error)
 			for item := range strings.SplitSeq(list, ",") {
 				kind, value, _ := strings.Cut(strings.TrimSpace(item), "=")
 				g := grant{Permission: p}
-				if value = strings.Trim(value, `"`); strings.EqualFold(kind, "id") {
+				value = strings.Trim(value, `"`)
+				switch strings.ToLower(kind) {
+				case "id":
 					g.Grantee.ID = value
-				} else if strings.EqualFold(kind, "uri") {
+				case "uri":
 					g.Grantee.URI = value
+				case "emailaddress":
+					g.Grantee.EmailAddress = value
 				}
 				stored, err := g.stored()
 				if err != nil {
@@ -142,12 +165,9 @@ func (c *call) grantsInHeaders() (grants []objects.Grant, found bool, err error)
 		return grants, grants != nil, nil
 	case grants != nil:
 		return nil, true, invalid("InvalidRequest", "Specifying both Canned ACLs and Header Grants is not allowed")
-	case canned == "private" || canned == "bucket-owner-full-control":
-		return nil, true, nil
 	case canned == "public-read":
 		return []objects.Grant{{ProjectID: objects.Everyone, Permission: objects.Read}}, true, nil
 	default:
-		return nil, true, notImplemented("The ACL %q is not implemented (want private, bucket-owner-full-control or "+
-			"public-read).", canned)
+		return nil, true, cannedACLs.check("InvalidArgument", "x-amz-acl", canned)
 	}
 }

@@ -30,6 +30,7 @@ const (
 	signedChunks    = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 	signedTrailer   = signedChunks + "-TRAILER"
 
+	decodedLength  = "X-Amz-Decoded-Content-Length"
 	checksumPrefix = "X-Amz-Checksum-"
 	// stallTimeout is how long a client may send nothing.
 	stallTimeout = 30 * time.Second
@@ -96,9 +97,9 @@ func (c *call) body() (*s3.Body, error) {
 	switch form := c.header.Get(contentHash); {
 	case form == unsignedChunks || form == signedChunks || form == signedTrailer:
 		return b, c.unchunk(b, form)
-	case strings.HasPrefix(form, "STREAMING-"):
+	case strings.HasPrefix(form, "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD"):
 		return nil, notImplemented("The form %s of a body is not implemented.", form)
-	case c.header.Get("X-Amz-Trailer") != "" || strings.Contains(c.header.Get("Content-Encoding"), chunkedEncoding):
+	case c.header.Get("X-Amz-Trailer") != "" || c.announcesChunks():
 		return nil, invalid("InvalidRequest", "Chunks and trailers need an x-amz-content-sha256 of STREAMING-.")
 	case len(form) == 2*sha256.Size:
 		b.Reader = &hashed{b.Reader, sha256.New(), form}
@@ -107,6 +108,14 @@ func (c *call) body() (*s3.Body, error) {
 			unsignedPayload)
 	}
 	return b, nil
+}
+
+// announcesChunks reports whether the headers say that the body has more bytes than its data. The encoding alone
+// does not: clients repeat it from the headers of other objects.
+func (c *call) announcesChunks() bool {
+	size := c.header.Get(decodedLength)
+	return size != "" && size != strconv.FormatInt(c.ContentLength, 10) &&
+		strings.Contains(c.header.Get("Content-Encoding"), chunkedEncoding)
 }
 
 // data is body for the data of an object or part.
@@ -159,7 +168,7 @@ func (c *call) checksum() (sum objects.Checksum, err error) {
 
 // unchunk makes b return the data in its chunks.
 func (c *call) unchunk(b *s3.Body, form string) error {
-	size, err := strconv.ParseUint(c.header.Get("X-Amz-Decoded-Content-Length"), 10, 63)
+	size, err := strconv.ParseUint(c.header.Get(decodedLength), 10, 63)
 	if err != nil {
 		return aws.Errorf(http.StatusLengthRequired, "MissingContentLength",
 			"You must provide the x-amz-decoded-content-length header.")

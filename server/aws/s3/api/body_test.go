@@ -217,7 +217,7 @@ func TestForms(t *testing.T) {
 		c.refuses("AccessDenied", post("xx", "key", "out/k"))
 		c.refuses("AccessDenied", post("xx", "acl", "public-read"))
 		c.refuses("AccessDenied", post("xx", "Content-Type", "image/png,text/html"))
-		c.refuses("AccessDenied", post("xx", "policy", ""))
+		c.refuses("InvalidArgument", post("xx", "policy", ""))
 		c.refuses("SignatureDoesNotMatch", post("xx", []string{"signature", "x-amz-signature"}[i], "00"))
 		c.refuses("MalformedPOSTRequest", post("xx", "x-ignore-a", strings.Repeat("x", maxFields)))
 		last = post("xx")

@@ -13,36 +13,21 @@ func init() {
 	define("ListBuckets", "GET /", s3.RuleRead, listBuckets).
 		differs("Lists the project's buckets, and for administrators also those of deleted projects.")
 	define("CreateBucket", "PUT /BUCKET", s3.RuleManage, createBucket).
-		differs("Accepts any region. Repeating it changes nothing, and is 409 with another ACL or other tags.")
+		differs("Accepts any region. Repeating it changes nothing, and is 409 with other grants, tags or ownership.")
 	define("DeleteBucket", "DELETE /BUCKET", s3.RuleManage, func(c *call) (any, error) {
 		return http.StatusNoContent, c.s3.DeleteBucket(c.Context(), c.Caller, c.Bucket)
 	})
 	define("HeadBucket", "HEAD /BUCKET", s3.RuleRead, func(c *call) (any, error) {
-		c.Writer.Header().Set("X-Amz-Bucket-Region", c.Region)
+		c.describeBucket()
 		_, err := c.bucket(s3.Read)
 		return http.StatusOK, err
 	})
 	define("GetBucketLocation", "GET /BUCKET?location", s3.RuleRead, getLocation)
+}
 
-	const never = "Always answers as for a bucket without this setting, which cannot be written."
-	constant := func(name, resource string, answer any, failure error) {
-		define(name, "GET /BUCKET?"+resource, s3.RuleRead, func(c *call) (any, error) {
-			_, err := c.bucket(s3.Inspect)
-			return answer, cmp.Or(err, failure)
-		}).differs(never)
-	}
-	constant("GetBucketVersioning", "versioning", root{"VersioningConfiguration", struct{}{}}, nil)
-	constant("GetBucketAccelerateConfiguration", "accelerate", root{"AccelerateConfiguration", struct{}{}}, nil)
-	constant("GetBucketLogging", "logging", root{"BucketLoggingStatus", struct{}{}}, nil)
-	constant("GetBucketNotificationConfiguration", "notification", root{"NotificationConfiguration", struct{}{}}, nil)
-	constant("GetBucketRequestPayment", "requestPayment",
-		root{"RequestPaymentConfiguration", struct{ Payer string }{"BucketOwner"}}, nil)
-	constant("GetBucketPolicy", "policy", nil, unconfigured("NoSuchBucketPolicy"))
-	constant("GetBucketWebsite", "website", nil, unconfigured("NoSuchWebsiteConfiguration"))
-	constant("GetBucketReplication", "replication", nil, unconfigured("ReplicationConfigurationNotFoundError"))
-	constant("GetBucketEncryption", "encryption", nil, unconfigured("ServerSideEncryptionConfigurationNotFoundError"))
-	constant("GetObjectLockConfiguration", "object-lock", nil, unconfigured("ObjectLockConfigurationNotFoundError"))
-	constant("GetBucketOwnershipControls", "ownershipControls", nil, unconfigured("OwnershipControlsNotFoundError"))
+func (c *call) describeBucket() {
+	c.Writer.Header().Set("X-Amz-Bucket-Region", c.Region)
+	c.Writer.Header().Set("X-Amz-Bucket-Arn", "arn:aws:s3:::"+c.Bucket)
 }
 
 func (c *call) bucket(a s3.Access) (*objects.Bucket, error) {
@@ -57,7 +42,7 @@ func (c *call) decodeFor(a s3.Access, into any, limit int64) error {
 	return c.decode(into, limit)
 }
 
-func (c *call) updateBucket(change s3.BucketChange) error {
+func (c *call) updateBucket(change func(*objects.Bucket)) error {
 	return c.s3.UpdateBucket(c.Context(), c.Caller, c.Bucket, change)
 }
 
@@ -101,9 +86,10 @@ func createBucket(c *call) (any, error) {
 	if _, err := c.readXML(&in, maxSettings); err != nil || grantErr != nil {
 		return nil, cmp.Or(grantErr, err)
 	}
+	c.describeBucket()
 	c.Writer.Header().Set("Location", "/"+c.Bucket)
 	return http.StatusOK, c.s3.CreateBucket(c.Context(), c.Caller, c.Bucket,
-		objects.Properties{Tags: in.Tags.pairs(), Grants: grants})
+		s3.NewBucket{Tags: in.Tags.pairs(), Grants: grants, Ownership: c.ownership()})
 }
 
 func getLocation(c *call) (any, error) {

@@ -2,13 +2,18 @@ package api
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"html"
 	"io"
 	"io/fs"
+	"maps"
+	"mime/multipart"
 	"net"
 	"net/http"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -169,7 +174,7 @@ func (c *cloud) indexes() (all []uint64) {
 	r := c.Core.Stale()
 	for b := range objects.Buckets(r) {
 		all = append(all, b.ModifyIndex)
-		for o := range objects.ObjectsFrom(r, b, "") {
+		for o := range objects.VersionsFrom(r, b, "") {
 			all = append(all, o.ModifyIndex)
 		}
 		for u := range objects.UploadsFrom(r, b, "") {
@@ -206,4 +211,35 @@ func (c *cloud) minio(sign func(id, secret, token string) *credentials.Credentia
 // upload begins an upload of the owner, and returns its path with the query.
 func (c *cloud) upload(path string, headers ...string) string {
 	return path + "?uploadId=" + c.ok(c.owner, "POST "+path+"?uploads", "", headers...).first("UploadId")
+}
+
+// nested returns a text inside of elements, of which the first is the outermost.
+func nested(text string, elements ...string) string {
+	for _, name := range slices.Backward(elements) {
+		text = "<" + name + ">" + text + "</" + name + ">"
+	}
+	return text
+}
+
+// form returns the owner's form for a file, with pairs of fields. Its policy allows them, unless it is among them.
+func (c *cloud) form(file string, pairs ...string) *http.Request {
+	given := map[string]string{"bucket": "box"}
+	for pair := range slices.Chunk(pairs, 2) {
+		given[pair[0]] = pair[1]
+	}
+	policy, err := json.Marshal(map[string]any{"expiration": c.Now().Add(time.Hour), "conditions": []any{given}})
+	require.NoError(c.t, err)
+	fields := map[string]string{"policy": string(policy), "AWSAccessKeyId": c.owner.Access}
+	maps.Copy(fields, given)
+	fields["policy"] = base64.StdEncoding.EncodeToString([]byte(fields["policy"]))
+	fields["signature"], err = awssign.S3(c.owner.Secret, fields["policy"])
+	require.NoError(c.t, err)
+	var body strings.Builder
+	w := multipart.NewWriter(&body)
+	for name, value := range fields {
+		require.NoError(c.t, w.WriteField(name, value))
+	}
+	require.NoError(c.t, w.WriteField("file", file))
+	require.NoError(c.t, w.Close())
+	return c.request(anonymous, "POST /box", body.String(), "Content-Type", w.FormDataContentType())
 }

@@ -25,10 +25,9 @@ func init() {
 	define("PutBucketCors", "PUT /BUCKET?cors", s3.RuleManage, putCORS).
 		differs("Answers never allow credentials, because cookies of the dashboard share the origin.")
 	define("DeleteBucketCors", "DELETE /BUCKET?cors", s3.RuleManage, func(c *call) (any, error) {
-		return http.StatusNoContent, c.updateBucket(s3.BucketChange{CORS: new([]objects.CORSRule)})
+		return http.StatusNoContent, c.updateBucket(func(b *objects.Bucket) { b.CORS = nil })
 	})
 	preflight = define("OptionsObject", "OPTIONS", httpapi.Anyone, answerPreflight)
-	preflight.differs("Needs the host style, or a presigned URL.")
 }
 
 type corsRule struct {
@@ -85,7 +84,7 @@ func putCORS(c *call) (any, error) {
 		rules = append(rules, objects.CORSRule{ID: r.ID, Origins: r.AllowedOrigin, Methods: r.AllowedMethod,
 			Headers: r.AllowedHeader, Expose: r.ExposeHeader, MaxAge: r.MaxAgeSeconds})
 	}
-	return http.StatusOK, c.updateBucket(s3.BucketChange{CORS: &rules})
+	return http.StatusOK, c.updateBucket(func(b *objects.Bucket) { b.CORS = rules })
 }
 
 // matchesAny reports whether text matches a pattern with at most one *, in any letter case.
@@ -98,24 +97,29 @@ func matchesAny(patterns []string, text string) bool {
 	})
 }
 
-// allowOrigin sets the headers of the first rule that allows a request from another origin.
-func (c *call) allowOrigin() error {
-	h, origin := c.Writer.Header(), c.Header.Get("Origin")
-	if h["Vary"] = []string{"Origin"}; origin == "" {
-		return nil
+// withoutOrigin is shared by all answers to requests without an origin.
+var withoutOrigin = http.Header{"Vary": {"Origin"}}
+
+// allowOrigin returns the headers of the first rule that allows a request from another origin.
+func (c *call) allowOrigin(request *http.Request) (http.Header, error) {
+	origin := request.Header.Get("Origin")
+	if origin == "" {
+		return withoutOrigin, nil
 	}
-	b, err := c.s3.Peek(c.Context(), c.Bucket)
+	h := withoutOrigin.Clone()
+	b, err := c.s3.Peek(request.Context(), c.Bucket)
 	if b == nil {
-		return err
+		return h, err
 	}
-	method, headers := c.Method, []string(nil)
+	method, headers := request.Method, []string(nil)
 	if method == http.MethodOptions {
-		method = c.Header.Get("Access-Control-Request-Method")
-		headers = strings.Fields(strings.ReplaceAll(c.Header.Get("Access-Control-Request-Headers"), ",", " "))
+		method = request.Header.Get("Access-Control-Request-Method")
+		asked := strings.Join(request.Header.Values("Access-Control-Request-Headers"), ",")
+		headers = strings.Fields(strings.ReplaceAll(asked, ",", " "))
 		h.Set("Vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method")
 	}
 	if len(headers) > maxAskedHeaders {
-		return nil
+		return h, nil
 	}
 	for _, r := range b.CORS {
 		if !matchesAny(r.Origins, origin) || !slices.Contains(r.Methods, method) ||
@@ -136,10 +140,13 @@ func (c *call) allowOrigin() error {
 		}
 		break
 	}
-	return nil
+	return h, nil
 }
 
 func answerPreflight(c *call) (any, error) {
+	if c.Header.Get("Origin") == "" || c.Header.Get("Access-Control-Request-Method") == "" {
+		return nil, invalid("BadRequest", "A preflight needs the headers Origin and Access-Control-Request-Method.")
+	}
 	if c.Writer.Header().Get("Access-Control-Allow-Origin") == "" {
 		return nil, aws.Errorf(http.StatusForbidden, "AccessForbidden",
 			"No CORS rule of the bucket allows this request.")

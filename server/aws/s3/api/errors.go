@@ -33,11 +33,9 @@ func unconfigured(code string) error {
 	return aws.Errorf(http.StatusNotFound, code, "The bucket has no such configuration.")
 }
 
-var errVersion = badArgument("Invalid version id specified (want null: buckets keep no versions).")
-
 // statuses has the codes of the service whose status does not follow from their kind.
 var statuses = map[string]int{"PreconditionFailed": http.StatusPreconditionFailed, "DataLost": http.StatusGone,
-	"InsufficientStorage": http.StatusInsufficientStorage}
+	"InsufficientStorage": http.StatusInsufficientStorage, "MethodNotAllowed": http.StatusMethodNotAllowed}
 
 // usualCodes are the codes of errors that have none.
 var usualCodes = map[int]string{http.StatusBadRequest: "InvalidRequest", http.StatusForbidden: "AccessDenied",

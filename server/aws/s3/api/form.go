@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
-	"encoding/xml"
 	"fmt"
 	"io"
 	"mime"
@@ -25,10 +24,13 @@ import (
 // maxFields is how many bytes of a form are read before its signature is verified.
 const maxFields = 32 << 10
 
+// propertyHeaders begin the names of headers that describe a new object.
+var propertyHeaders = []string{"X-Amz-Grant-", "X-Amz-Meta-", "X-Amz-Tagging"}
+
 var postObject *action
 
 func init() {
-	postObject = define("PostObject", "POST /BUCKET", s3.RuleWrite, postForm)
+	postObject = define("PostObject", "POST /BUCKET", s3.RuleWrite, postForm).encrypting()
 	postObject.differs("A form must be signed, and have a `Content-Length`.")
 }
 
@@ -38,8 +40,19 @@ type form struct {
 	file   *multipart.Part
 	policy struct {
 		Expiration time.Time
-		Conditions []any
+		Conditions conditionList
 	}
+}
+
+// conditionList has the conditions of a policy.
+type conditionList []any
+
+// UnmarshalJSON adds to the list, so that a policy which has the key twice loses no condition.
+func (l *conditionList) UnmarshalJSON(text []byte) error {
+	var more []any
+	err := json.Unmarshal(text, &more)
+	*l = append(*l, more...)
+	return err
 }
 
 // switchable is a reader whose source the handler replaces with one that notices a revocation.
@@ -63,6 +76,7 @@ func (c *call) openForm(r *http.Request) error {
 	if err != nil || !isForm(r) || r.ContentLength < 0 {
 		return badForm("A POST to a bucket must be multipart/form-data with a Content-Length.")
 	}
+	outside := c.header
 	c.form, c.header = &form{body: &switchable{io.LimitReader(r.Body, maxFields)}}, http.Header{}
 	for parts := multipart.NewReader(c.form.body, params["boundary"]); c.form.file == nil; {
 		part, err := parts.NextRawPart()
@@ -80,16 +94,33 @@ func (c *call) openForm(r *http.Request) error {
 		}
 		c.header.Set(part.FormName(), string(value))
 	}
+	for name, values := range outside { // order-free: any of them is refused
+		describes := beginsWithAny(name, absentHeaders) || beginsWithAny(name, propertyHeaders)
+		if describes && values[0] != c.header.Get(name) {
+			return badArgument("A form takes %s only as a field.", strings.ToLower(name))
+		}
+	}
+	if acl := outside.Get("X-Amz-Acl"); acl != "" && acl != cmp.Or(c.header.Get("Acl"), "private") {
+		return badArgument("A form takes an ACL only as the field acl.")
+	}
+	if c.header.Get("Key") == "" {
+		return badArgument("A form needs the field key, before the file.")
+	}
 	return c.readFormSignature()
 }
 
 func (c *call) readFormSignature() error {
 	text := c.header.Get("Policy")
+	isSigned := cmp.Or(c.header.Get("Signature"), c.header.Get("X-Amz-Signature")) != ""
+	if isSigned != (text != "") {
+		return badArgument("A form needs both a policy and its signature.")
+	}
 	if text == "" {
 		return denied("A form needs a signed policy.")
 	}
 	document, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || json.Unmarshal(document, &c.form.policy) != nil || c.form.policy.Expiration.IsZero() {
+	if err != nil || json.Unmarshal(document, &c.form.policy) != nil || c.form.policy.Expiration.IsZero() ||
+		len(c.form.policy.Conditions) == 0 {
 		return badPolicy("Invalid Policy (want JSON in base64, with expiration and conditions).")
 	}
 	if c.header.Get("X-Amz-Security-Token") != "" {
@@ -219,6 +250,9 @@ func postForm(c *call) (any, error) {
 // formTarget is target for the fields of a form, two of which differ from the headers.
 func (c *call) formTarget() (t s3.Target, err error) {
 	if acl := c.header.Get("Acl"); acl != "" {
+		if cmp.Or(c.header.Get("X-Amz-Acl"), acl) != acl {
+			return t, badArgument("The fields acl and x-amz-acl differ.")
+		}
 		c.header.Set("X-Amz-Acl", acl)
 	}
 	if t, err = c.target(); err != nil {
@@ -230,9 +264,12 @@ func (c *call) formTarget() (t s3.Target, err error) {
 		}
 	}
 	if text := c.header.Get("Tagging"); text != "" {
-		var in tagging
-		if xml.Unmarshal([]byte(text), &in) != nil {
-			return t, malformedXML("The field tagging must be a Tagging document.")
+		in := tagging{TagSet: &tagSet{}}
+		if err := parseXML([]byte(text), &in); err != nil {
+			return t, err
+		}
+		if t.Tags != nil && !slices.Equal(t.Tags, in.TagSet.pairs()) {
+			return t, badArgument("The fields tagging and x-amz-tagging differ.")
 		}
 		t.Tags = in.TagSet.pairs()
 	}

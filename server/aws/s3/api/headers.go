@@ -29,6 +29,8 @@ func validHeader(name string, values ...string) bool {
 // target returns the object that the request writes.
 func (c *call) target() (t s3.Target, err error) {
 	t.Path = c.Path
+	t.Encrypted = c.wantsEncryption()
+	t.HandOver = c.header.Get("X-Amz-Acl") == handOver
 	for name, values := range c.header { // order-free: they are sorted
 		name, value := strings.ToLower(name), strings.Join(values, ",")
 		if name == "content-encoding" {
@@ -76,6 +78,8 @@ var writeConditions = []string{"If-Match", "If-None-Match", "If-Unmodified-Since
 func (c *call) condition() (objects.Condition, error) {
 	none, match := c.header.Values("If-None-Match"), c.header.Values("If-Match")
 	switch {
+	case none != nil && etags(none...) == nil:
+		return objects.Condition{}, badArgument("Invalid If-None-Match (want *).")
 	case none != nil && (strings.Join(none, ",") != "*" || c.Method == http.MethodDelete) ||
 		c.header.Values("If-Unmodified-Since") != nil:
 		return objects.Condition{}, notImplemented("A write can have If-Match, or If-None-Match with *.")
@@ -134,8 +138,11 @@ func setChecksum(h http.Header, sum objects.Checksum) {
 	}
 }
 
-func setExpiration(h http.Header, o s3.Object) {
+// describeStorage sets the headers that the answers to reads and writes of an object share.
+func (c *call) describeStorage(o s3.Object) {
+	c.setVersion(o.Version())
+	c.setEncryption(o.Encrypted)
 	if at, rule := o.Expires(); !at.IsZero() {
-		h.Set("X-Amz-Expiration", `expiry-date="`+httpTime(at)+`", rule-id="`+url.PathEscape(rule)+`"`)
+		c.Writer.Header().Set("X-Amz-Expiration", `expiry-date="`+httpTime(at)+`", rule-id="`+url.PathEscape(rule)+`"`)
 	}
 }

@@ -16,9 +16,9 @@ import (
 func init() {
 	define("GetBucketLifecycleConfiguration", "GET /BUCKET?lifecycle", s3.RuleRead, getLifecycle)
 	define("PutBucketLifecycleConfiguration", "PUT /BUCKET?lifecycle", s3.RuleManage, putLifecycle).
-		differs("Up to 100 rules, with `Expiration` and `AbortIncompleteMultipartUpload`. No transitions and versions.")
+		differs("Up to 100 rules. No transitions.")
 	define("DeleteBucketLifecycle", "DELETE /BUCKET?lifecycle", s3.RuleManage, func(c *call) (any, error) {
-		return http.StatusNoContent, c.updateBucket(s3.BucketChange{Lifecycle: &s3.Lifecycle{}})
+		return http.StatusNoContent, c.updateBucket(func(b *objects.Bucket) { b.Expiry, b.Lifecycle = nil, "" })
 	})
 }
 
@@ -27,6 +27,11 @@ const transitionSize = "X-Amz-Transition-Default-Minimum-Object-Size"
 
 // maxDays keeps the time of an expiry within the range of times.
 const maxDays = 36500
+
+// maxKept is the most noncurrent versions that a rule can spare.
+const maxKept = 100
+
+var errDays = badArgument("Invalid number of days (want 1 to %d).", maxDays)
 
 type lifecycle struct {
 	strict
@@ -46,10 +51,17 @@ type lifecycleRule struct {
 		Days                      *int
 		ExpiredObjectDeleteMarker *bool
 	}
+	NoncurrentVersionExpiration    *noncurrentExpiration
 	AbortIncompleteMultipartUpload *struct {
 		strict
 		DaysAfterInitiation int
 	}
+}
+
+type noncurrentExpiration struct {
+	strict
+	NoncurrentDays          int
+	NewerNoncurrentVersions *int
 }
 
 type lifecycleFilter struct {
@@ -86,7 +98,7 @@ func putLifecycle(c *call) (any, error) {
 	if !slices.Contains([]string{"all_storage_classes_128K", "varies_by_storage_class"}, in.TransitionSize) {
 		return nil, badArgument("Invalid x-amz-transition-default-minimum-object-size %q.", in.TransitionSize)
 	}
-	var stored s3.Lifecycle
+	var rules []objects.ExpiryRule
 	ids := map[string]bool{}
 	for i := range in.Rule {
 		r := &in.Rule[i]
@@ -99,16 +111,15 @@ func putLifecycle(c *call) (any, error) {
 			return nil, err
 		}
 		if r.Status == "Enabled" {
-			stored.Rules = append(stored.Rules, rule)
+			rules = append(rules, rule)
 		}
 	}
 	text, err := xml.Marshal(in)
 	if err != nil {
 		return nil, malformedXML("The rules cannot be stored: %v", err)
 	}
-	stored.Document = string(text)
 	c.Writer.Header().Set(transitionSize, in.TransitionSize)
-	return http.StatusOK, c.updateBucket(s3.BucketChange{Lifecycle: &stored})
+	return http.StatusOK, c.updateBucket(func(b *objects.Bucket) { b.Expiry, b.Lifecycle = rules, string(text) })
 }
 
 func (r *lifecycleRule) stored() (rule objects.ExpiryRule, err error) {
@@ -117,14 +128,18 @@ func (r *lifecycleRule) stored() (rule objects.ExpiryRule, err error) {
 	if r.Status != "Enabled" && r.Status != "Disabled" || r.Filter != nil && r.Prefix != nil {
 		return rule, malformedXML("A rule must be Enabled or Disabled, and have a Filter or a Prefix but not both.")
 	}
-	if err := f.apply(&rule); err != nil {
+	if err := cmp.Or(f.apply(&rule), r.NoncurrentVersionExpiration.apply(&rule)); err != nil {
 		return rule, err
 	}
-	errDays := badArgument("Invalid number of days (want 1 to %d).", maxDays)
 	switch e := r.Expiration; {
 	case e == nil:
+	case e.ExpiredObjectDeleteMarker != nil && e.Days == nil && e.Date == nil:
+		rule.LoneMarkers = *e.ExpiredObjectDeleteMarker
+		if rule.LoneMarkers && (rule.Tags != nil || rule.MinSize > 0) {
+			return rule, invalid("InvalidRequest", "ExpiredObjectDeleteMarker cannot be specified with tags or sizes.")
+		}
 	case e.ExpiredObjectDeleteMarker != nil && *e.ExpiredObjectDeleteMarker:
-		return rule, notImplemented("There are no delete markers: buckets keep no versions.")
+		return rule, malformedXML("ExpiredObjectDeleteMarker cannot be specified with Days or a Date.")
 	case (e.Days == nil) == (e.Date == nil):
 		return rule, malformedXML("An Expiration must have either Days or a Date.")
 	case e.Days != nil:
@@ -137,7 +152,7 @@ func (r *lifecycleRule) stored() (rule objects.ExpiryRule, err error) {
 		rule.Date = structs.TimeOf(*e.Date)
 	}
 	switch a := r.AbortIncompleteMultipartUpload; {
-	case a == nil && r.Expiration == nil:
+	case a == nil && r.Expiration == nil && r.NoncurrentVersionExpiration == nil:
 		return rule, invalid("InvalidRequest", "At least one action needs to be specified in a rule")
 	case a == nil:
 	case a.DaysAfterInitiation < 1 || a.DaysAfterInitiation > maxDays:
@@ -148,6 +163,23 @@ func (r *lifecycleRule) stored() (rule objects.ExpiryRule, err error) {
 		rule.UploadDays = a.DaysAfterInitiation
 	}
 	return rule, nil
+}
+
+func (e *noncurrentExpiration) apply(rule *objects.ExpiryRule) error {
+	if e == nil {
+		return nil
+	}
+	if e.NoncurrentDays < 1 || e.NoncurrentDays > maxDays {
+		return errDays
+	}
+	rule.NoncurrentDays = e.NoncurrentDays
+	if kept := e.NewerNoncurrentVersions; kept != nil {
+		if *kept < 1 || *kept > maxKept {
+			return badArgument("Invalid NewerNoncurrentVersions %d (want 1 to %d).", *kept, maxKept)
+		}
+		rule.KeepNoncurrent = *kept
+	}
+	return nil
 }
 
 func (f *lifecycleFilter) apply(rule *objects.ExpiryRule) error {

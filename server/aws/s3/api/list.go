@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/xml"
 	"strconv"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
@@ -16,7 +17,7 @@ func init() {
 	define("ListObjects", "GET /BUCKET", s3.RuleRead, listObjects)
 	define("ListObjectsV2", "GET /BUCKET?list-type", s3.RuleRead, listObjectsV2)
 	define("ListObjectVersions", "GET /BUCKET?versions", s3.RuleRead, listVersions).
-		differs("Each object has one version, `null`.")
+		differs("Public access does not cover it once the bucket has versioning.")
 	define("ListMultipartUploads", "GET /BUCKET?uploads", s3.RuleRead, listUploads).
 		differs("The initiator is always the bucket's project.")
 }
@@ -83,8 +84,8 @@ type objectPage struct {
 	next  string // the key after which the next page begins
 }
 
-// objects returns a page whose entries are the element Contents or Version.
-func (c *call) objects(element, after string, withOwner bool) (v objectPage, err error) {
+// objects returns the page of current objects after a key.
+func (c *call) objects(after string, withOwner bool) (v objectPage, err error) {
 	l, err := c.listing(after, "max-keys")
 	if err != nil {
 		return v, err
@@ -93,40 +94,55 @@ func (c *call) objects(element, after string, withOwner bool) (v objectPage, err
 	if err != nil {
 		return v, err
 	}
+	return c.viewObjects("Contents", l, page, withOwner)
+}
+
+// viewObjects returns a page whose objects are the element Contents or Version.
+func (c *call) viewObjects(element string, l s3.Listing, page s3.Page[objects.Object],
+	withOwner bool) (v objectPage, err error) {
+	c.describeBucket()
 	v = objectPage{Name: c.Bucket, MaxKeys: l.Max, count: len(page.Items) + len(page.Prefixes), next: next(page)}
 	v.pageView, v.CommonPrefixes = viewPage(c, page)
-	same := bytes.NewBufferString("<StorageClass>" + storageClass + "</StorageClass>")
-	if element == "Version" {
-		same.WriteString("<VersionId>" + nullVersion + "</VersionId><IsLatest>true</IsLatest>")
-	}
+	same := &bytes.Buffer{}
 	if withOwner {
 		err = xml.NewEncoder(same).EncodeElement(ownerOf(page.Bucket), xml.StartElement{Name: xml.Name{Local: "Owner"}})
 	}
 	// encoding/xml would take two thirds of the time of a list.
-	b := bytes.NewBuffer(make([]byte, 0, len(page.Items)*(256+same.Len())))
+	b := bytes.NewBuffer(make([]byte, 0, len(page.Items)*(300+same.Len())))
 	write := func(texts ...string) {
 		for _, text := range texts {
 			b.WriteString(text)
 		}
 	}
 	for _, o := range page.Items {
-		write("<", element, "><Key>")
+		name := element
+		if o.Marker {
+			name = "DeleteMarker"
+		}
+		write("<", name, "><Key>")
 		c.encoded(o.Key).write(b)
-		write("</Key><LastModified>", timestamp(o.Modified), "</LastModified><ETag>&#34;", o.ETag, "&#34;</ETag><Size>",
-			strconv.FormatInt(o.Size, 10), "</Size>")
+		write("</Key><LastModified>", timestamp(o.Modified), "</LastModified>")
+		if element == "Version" {
+			write("<VersionId>", cmp.Or(o.VersionID, objects.NullVersion), "</VersionId><IsLatest>",
+				strconv.FormatBool(o.Superseded == 0), "</IsLatest>")
+		}
+		if !o.Marker {
+			write("<ETag>&#34;", o.ETag, "&#34;</ETag><Size>", strconv.FormatInt(o.Size, 10),
+				"</Size><StorageClass>"+storageClass+"</StorageClass>")
+		}
 		if o.Checksum.Algorithm != "" {
 			write("<ChecksumAlgorithm>", o.Checksum.Algorithm, "</ChecksumAlgorithm><ChecksumType>",
 				checksumType(o.Checksum), "</ChecksumType>")
 		}
 		b.Write(same.Bytes())
-		write("</", element, ">")
+		write("</", name, ">")
 	}
 	v.Entries = b.Bytes()
 	return v, err
 }
 
 func listObjects(c *call) (any, error) {
-	page, err := c.objects("Contents", c.query.Get("marker"), true)
+	page, err := c.objects(c.query.Get("marker"), true)
 	return root{"ListBucketResult", struct {
 		Marker     keyText
 		NextMarker keyText `xml:",omitempty"`
@@ -140,8 +156,8 @@ func listObjectsV2(c *call) (any, error) {
 	if err != nil || c.query.Get("list-type") != "2" {
 		return nil, badArgument("The list-type or the continuation token provided is incorrect")
 	}
-	page, err := c.objects("Contents", cmp.Or(string(after), c.query.Get("start-after")),
-		c.query.Get("fetch-owner") == "true")
+	page, err := c.objects(cmp.Or(string(after), c.query.Get("start-after")),
+		strings.EqualFold(c.query.Get("fetch-owner"), "true"))
 	return root{"ListBucketResult", struct {
 		ContinuationToken, NextContinuationToken string  `xml:",omitempty"`
 		StartAfter                               keyText `xml:",omitempty"`
@@ -152,19 +168,23 @@ func listObjectsV2(c *call) (any, error) {
 }
 
 func listVersions(c *call) (any, error) {
-	page, err := c.objects("Version", c.query.Get("key-marker"), true)
-	var nextVersion string
-	if page.next != "" {
-		nextVersion = nullVersion
+	l, err := c.listing(c.query.Get("key-marker"), "max-keys")
+	if err != nil {
+		return nil, err
 	}
+	afterID := c.query.Get("version-id-marker")
+	found, err := c.s3.Versions(c.Context(), c.Caller, c.Bucket, l, afterID)
+	if err != nil {
+		return nil, err
+	}
+	page, err := c.viewObjects("Version", l, found, true)
 	return root{"ListVersionsResult", struct {
 		KeyMarker     keyText
 		VersionMarker string  `xml:"VersionIdMarker"`
 		NextKeyMarker keyText `xml:",omitempty"`
 		NextVersion   string  `xml:"NextVersionIdMarker,omitempty"`
 		objectPage
-	}{c.encoded(c.query.Get("key-marker")), c.query.Get("version-id-marker"), c.encoded(page.next), nextVersion,
-		page}}, err
+	}{c.encoded(l.After), afterID, c.encoded(page.next), s3.NextVersion(found), page}}, err
 }
 
 func listUploads(c *call) (any, error) {

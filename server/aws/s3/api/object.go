@@ -18,15 +18,15 @@ import (
 )
 
 func init() {
-	define("PutObject", "PUT /BUCKET/KEY", s3.RuleWrite, putObject).conditional().
+	define("PutObject", "PUT /BUCKET/KEY", s3.RuleWrite, putObject).conditional().encrypting().
 		differs("Only the storage class `STANDARD`. An object has a checksum only if the request asks for one.")
-	define("GetObject", "GET /BUCKET/KEY", s3.RuleRead, getObject).
+	define("GetObject", "GET /BUCKET/KEY", s3.RuleRead, getObject).versioned().
 		differs("Browsers show an object in a sandbox, without scripts.")
-	define("HeadObject", "HEAD /BUCKET/KEY", s3.RuleRead, getObject)
-	define("GetObjectAttributes", "GET /BUCKET/KEY?attributes", s3.RuleRead, getAttributes)
-	define("CopyObject", "PUT /BUCKET/KEY copy", s3.RuleWrite, copyObject).conditional().
-		differs("The copy keeps the source's parts and ETag, and shares its data.")
-	define("DeleteObject", "DELETE /BUCKET/KEY", s3.RuleWrite, deleteObject).conditional()
+	define("HeadObject", "HEAD /BUCKET/KEY", s3.RuleRead, getObject).versioned()
+	define("GetObjectAttributes", "GET /BUCKET/KEY?attributes", s3.RuleRead, getAttributes).versioned()
+	define("CopyObject", "PUT /BUCKET/KEY copy", s3.RuleWrite, copyObject).conditional().encrypting().
+		differs("The copy keeps the source's parts and ETag, and shares its data, unless only the copy is encrypted.")
+	define("DeleteObject", "DELETE /BUCKET/KEY", s3.RuleWrite, deleteObject).conditional().versioned()
 	define("DeleteObjects", "POST /BUCKET?delete", s3.RuleWrite, deleteObjects)
 }
 
@@ -49,13 +49,13 @@ func (c *call) put(t s3.Target, body *s3.Body) (s3.Object, error) {
 	if err == nil {
 		h := c.Writer.Header()
 		h["ETag"] = []string{quoted(o.ETag)}
-		setWholeChecksum(h, o.Checksum)
-		setExpiration(h, o)
+		setTypedChecksum(h, o.Checksum)
+		c.describeStorage(o)
 	}
 	return o, err
 }
 
-func setWholeChecksum(h http.Header, sum objects.Checksum) {
+func setTypedChecksum(h http.Header, sum objects.Checksum) {
 	if setChecksum(h, sum); sum.Value != "" {
 		h.Set(checksumPrefix+"Type", checksumType(sum))
 	}
@@ -68,13 +68,13 @@ type selection struct {
 	part    int // 0 unless the request names one
 }
 
-func (c *call) choose(o s3.Object) (s selection, err error) {
+func (c *call) choose(o s3.Object, part int) (s selection, err error) {
 	s.Length = o.Size
 	if err := c.checkConditions("", o); err != nil {
 		return s, err
 	}
-	if c.query.Has("partNumber") {
-		return c.choosePart(o)
+	if part > 0 {
+		return choosePart(o, part)
 	}
 	first, last, ok := parseRange(c.header.Get("Range")) // an invalid range, and several, are ignored
 	if still := c.header.Get("If-Range"); !ok ||
@@ -95,13 +95,18 @@ func (c *call) choose(o s3.Object) (s selection, err error) {
 	return selection{Range: s3.Range{Offset: first, Length: last - first + 1}, partial: true}, nil
 }
 
-func (c *call) choosePart(o s3.Object) (s selection, err error) {
-	switch s.part, err = number("partNumber", c.query.Get("partNumber"), 0); {
-	case err != nil || s.part < 1 || s.part > s3.MaxParts:
-		return s, badArgument("Part number must be an integer between 1 and %d, inclusive", s3.MaxParts)
-	case c.header.Get("Range") != "":
-		return s, invalid("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
-	case s.part > len(o.Pieces):
+// partNumber returns that of the request, or 0 if it has none.
+func (c *call) partNumber() (int, error) {
+	if !c.query.Has("partNumber") {
+		return 0, nil
+	}
+	n, err := number("partNumber", c.query.Get("partNumber"), 0)
+	return n, cmp.Or(err, s3.CheckPartNumber(n))
+}
+
+func choosePart(o s3.Object, part int) (selection, error) {
+	s := selection{part: part}
+	if part > len(o.Pieces) {
 		return s, aws.Errorf(http.StatusRequestedRangeNotSatisfiable, "InvalidPartNumber",
 			"The requested partnumber is not satisfiable")
 	}
@@ -122,9 +127,16 @@ func getObject(c *call) (any, error) {
 			return nil, invalid("InvalidRequest", "response-%s needs a signed request and a valid header.", name)
 		}
 	}
+	part, err := c.partNumber()
+	if err != nil {
+		return nil, err
+	}
+	if part > 0 && c.header.Get("Range") != "" {
+		return nil, invalid("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
+	}
 	_, data, err := c.s3.Get(c.Context(), c.Caller, c.Path, func(found s3.Object) (_ s3.Range, err error) {
 		o = found
-		if chosen, err = c.choose(o); c.Method == http.MethodHead {
+		if chosen, err = c.choose(o, part); c.Method == http.MethodHead {
 			return s3.Range{}, err
 		}
 		return chosen.Range, err
@@ -146,9 +158,11 @@ func getObject(c *call) (any, error) {
 		h.Set("X-Amz-Mp-Parts-Count", strconv.Itoa(len(o.Pieces)))
 	}
 	if wanted := strings.EqualFold(c.header.Get(checksumPrefix+"Mode"), "ENABLED"); wanted && inParts {
-		setChecksum(h, objects.Checksum{Algorithm: o.Checksum.Algorithm, Value: o.Pieces[chosen.part-1].Checksum})
+		sum := o.Checksum
+		sum.Value = o.Pieces[chosen.part-1].Checksum
+		setTypedChecksum(h, sum)
 	} else if wanted && chosen.Length == o.Size {
-		setWholeChecksum(h, o.Checksum)
+		setTypedChecksum(h, o.Checksum)
 	}
 	c.Writer.WriteHeader(status)
 	if _, err := io.Copy(c.Writer, data); err != nil {
@@ -177,7 +191,7 @@ func (c *call) describe(o s3.Object) http.Header {
 	if len(o.Tags) > 0 && c.Caller.ProjectID == o.Bucket.ProjectID {
 		h.Set("X-Amz-Tagging-Count", strconv.Itoa(len(o.Tags)))
 	}
-	setExpiration(h, o)
+	c.describeStorage(o)
 	return h
 }
 
@@ -187,9 +201,18 @@ type partAttributes struct {
 	Part                                                         []partView
 }
 
+var attributes = choiceOf("ETag Checksum ObjectParts StorageClass ObjectSize", "")
+
 func getAttributes(c *call) (any, error) {
+	names := strings.Split(strings.Join(c.header.Values("X-Amz-Object-Attributes"), ","), ",")
+	for _, name := range names {
+		if err := attributes.check("InvalidArgument", "x-amz-object-attributes", strings.TrimSpace(name)); err != nil {
+			return nil, err
+		}
+	}
 	o, err := c.s3.Object(c.Context(), c.Caller, s3.Read, c.Path)
 	if err == nil {
+		c.setVersion(o.Version())
 		err = c.checkConditions("", o)
 	}
 	if errors.Is(err, errNotModified) {
@@ -208,7 +231,7 @@ func getAttributes(c *call) (any, error) {
 		StorageClass string          `xml:",omitempty"`
 		ObjectSize   *int64          `xml:",omitempty"`
 	}
-	for name := range strings.SplitSeq(strings.Join(c.header.Values("X-Amz-Object-Attributes"), ","), ",") {
+	for _, name := range names {
 		switch strings.TrimSpace(name) {
 		case "ETag":
 			v.ETag = o.ETag
@@ -225,8 +248,6 @@ func getAttributes(c *call) (any, error) {
 			if v.ObjectParts, err = c.partsOf(o); err != nil {
 				return nil, err
 			}
-		default:
-			return nil, badArgument("Invalid attribute name %q in x-amz-object-attributes.", name)
 		}
 	}
 	c.Writer.Header().Set("Last-Modified", httpTime(o.Modified.Time()))
@@ -254,17 +275,22 @@ const copySource = "X-Amz-Copy-Source"
 // source returns the object to copy.
 func (c *call) source() (p s3.Path, err error) {
 	escaped, version, _ := strings.Cut(c.header.Get(copySource), "?versionId=")
+	p.Version = version
 	path, err := url.PathUnescape(escaped)
 	switch p.Bucket, p.Key, _ = strings.Cut(strings.TrimPrefix(path, "/"), "/"); {
 	case err != nil || p.Key == "":
 		return p, badArgument("Copy Source must mention the source bucket and key: sourcebucket/sourcekey")
-	case version != "" && version != nullVersion:
-		return p, errVersion
+	case version != "" && !objects.ValidVersion(version):
+		return p, s3.ErrVersion
 	}
 	return p, c.checkOwner("X-Amz-Source-Expected-Bucket-Owner", p.Bucket)
 }
 
+// checkSource evaluates the conditions on the source of a copy, and names its version in the answer.
 func (c *call) checkSource(o s3.Object) error {
+	if id := o.Version(); id != "" {
+		c.Writer.Header().Set(copySource+"-Version-Id", id)
+	}
 	if c.checkConditions(copySource+"-", o) != nil {
 		return objects.ErrPrecondition
 	}
@@ -288,7 +314,7 @@ type copyResult struct {
 
 func copyObject(c *call) (any, error) {
 	if c.header.Values(copySource+"-Range") != nil {
-		return nil, notImplemented("Only a part of a multipart upload can be copied from a range.")
+		return nil, badArgument("Only a part of a multipart upload can be copied from a range.")
 	}
 	how := s3.Copying{Check: c.checkSource, Algorithm: strings.ToUpper(c.header.Get(checksumPrefix + "Algorithm"))}
 	var headersErr, tagsErr, sourceErr error
@@ -296,14 +322,14 @@ func copyObject(c *call) (any, error) {
 	how.KeepTags, tagsErr = c.keeps("X-Amz-Tagging-Directive")
 	how.Source, sourceErr = c.source()
 	t, err := c.target()
-	if err = cmp.Or(err, headersErr, tagsErr, sourceErr); err != nil {
+	if err = cmp.Or(err, headersErr, tagsErr, sourceErr, s3.CheckAlgorithm(how.Algorithm)); err != nil {
 		return nil, err
 	}
 	o, err := c.s3.Copy(c.Context(), c.Caller, t, how)
 	if err != nil {
 		return nil, err
 	}
-	setExpiration(c.Writer.Header(), o)
+	c.describeStorage(o)
 	return root{"CopyObjectResult", copyResult{quoted(o.ETag), timestamp(o.Modified), checksumType(o.Checksum),
 		checksumsOf(o.Checksum)}}, nil
 }
@@ -313,11 +339,16 @@ func deleteObject(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	results, err := c.s3.Delete(c.Context(), c.Caller, c.Bucket, []objects.Deletion{{Key: c.Key, If: condition}})
+	one := []objects.Deletion{{Key: c.Key, Version: c.Path.Version, If: condition}}
+	results, err := c.s3.Delete(c.Context(), c.Caller, c.Bucket, one)
 	if err != nil {
 		return nil, err
 	}
-	return http.StatusNoContent, results[0]
+	if results[0].Marker != "" {
+		c.Writer.Header().Set(markerHeader, "true")
+	}
+	c.setVersion(cmp.Or(results[0].Marker, c.Path.Version))
+	return http.StatusNoContent, results[0].Err
 }
 
 func deleteObjects(c *call) (any, error) {
@@ -338,24 +369,25 @@ func deleteObjects(c *call) (any, error) {
 	}
 	var all []objects.Deletion
 	for _, o := range in.Object {
-		if o.VersionID != "" && o.VersionID != nullVersion {
-			return nil, errVersion
-		}
 		if len(o.ETag) > 64 {
 			return nil, badArgument("The ETag of %q is too long.", o.Key)
 		}
-		all = append(all, objects.Deletion{Key: o.Key, If: objects.Condition{ETags: etags(o.ETag)}})
+		all = append(all, objects.Deletion{Key: o.Key, Version: o.VersionID,
+			If: objects.Condition{ETags: etags(o.ETag)}})
 	}
 	results, err := c.s3.Delete(c.Context(), c.Caller, c.Bucket, all)
 	type result struct {
 		Key           string
 		VersionID     string `xml:"VersionId,omitempty"`
+		DeleteMarker  bool   `xml:",omitempty"`
+		MarkerID      string `xml:"DeleteMarkerVersionId,omitempty"`
 		Code, Message string `xml:",omitempty"`
 	}
 	var out struct{ Deleted, Error []result }
-	for i, failed := range results {
-		r := result{Key: in.Object[i].Key, VersionID: in.Object[i].VersionID}
-		if e, ok := errors.AsType[*structs.Error](failed); ok {
+	for i, d := range results {
+		r := result{Key: in.Object[i].Key, VersionID: in.Object[i].VersionID, DeleteMarker: d.Marker != "",
+			MarkerID: d.Marker}
+		if e, ok := errors.AsType[*structs.Error](d.Err); ok {
 			r.Code, r.Message = e.Reason, e.Message
 			out.Error = append(out.Error, r)
 		} else if !in.Quiet {

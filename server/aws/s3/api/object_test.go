@@ -237,7 +237,7 @@ func TestMultipart(t *testing.T) {
 	replaced := put(1, "old")
 	first, unused, last := put(1, large), put(2, "unused"), put(3, "end")
 	c.refused("InvalidArgument", c.owner, "PUT "+upload+"&partNumber=10001", "x")
-	c.refused("NotImplemented", c.owner, "PUT /box/k?partNumber=1", "x")
+	c.refused("InvalidArgument", c.owner, "PUT /box/k?partNumber=1", "x")
 	c.refused("InvalidPart", c.owner, "POST "+upload, completion(replaced))
 	c.refused("EntityTooSmall", c.owner, "POST "+upload, completion(first, unused, last))
 	c.refused("InvalidPartOrder", c.owner, "POST "+upload,
@@ -285,7 +285,7 @@ func TestExpiry(t *testing.T) {
 	const put, day = "PUT /box?lifecycle", 24 * time.Hour
 	const inADay = "<Expiration><Days>1</Days></Expiration>"
 	c.refused("NotImplemented", c.owner, put, "<L>"+rule("Enabled", "<Transition><Days>1</Days></Transition>")+"</L>")
-	c.refused("NotImplemented", c.owner, put,
+	c.refused("MalformedXML", c.owner, put,
 		"<L>"+rule("Enabled", "<Filter><Suffix>a</Suffix></Filter>"+inADay)+"</L>")
 	c.ok(c.owner, put, "<L>"+rule("Disabled", inADay)+rule("Enabled", "<Prefix>tmp/</Prefix>"+inADay+
 		"<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation>"+

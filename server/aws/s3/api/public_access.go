@@ -14,7 +14,7 @@ type publicAccess struct {
 
 func init() {
 	set := func(c *call, block *objects.PublicBlock) error {
-		return c.updateBucket(s3.BucketChange{PublicBlock: &block})
+		return c.updateBucket(func(b *objects.Bucket) { b.PublicBlock = block })
 	}
 	define("GetPublicAccessBlock", "GET /BUCKET?publicAccessBlock", s3.RuleRead, func(c *call) (any, error) {
 		b, err := c.bucket(s3.Inspect)

@@ -74,7 +74,7 @@ func (c *call) readV2(r *http.Request, hostBucket string) (*aws.Signature, error
 	}
 	s.Matches = func(secret string) bool {
 		return slices.ContainsFunc(paths, func(path string) bool {
-			return matchesV2(secret, head+path+c.resourcesV2(), signature)
+			return matchesV2(secret, head+path+c.resourcesV2(r.Method), signature)
 		})
 	}
 	return s, nil
@@ -87,11 +87,11 @@ func matchesV2(secret, text, signature string) bool {
 
 // resourcesV2 returns the part of the query that version 2 signs. It has every parameter that selects an action,
 // except the one that only changes the form of a list.
-func (c *call) resourcesV2() string {
+func (c *call) resourcesV2(method string) string {
 	var signed []string
 	for _, name := range slices.Sorted(maps.Keys(c.query)) {
 		if name == "partNumber" || name == "versionId" || strings.HasPrefix(name, "response-") ||
-			!arguments[name] && name != "list-type" && !isHeader(name) {
+			(selects(method, name) && name != "list-type") {
 			if value := c.query.Get(name); value != "" {
 				name += "=" + value
 			}

@@ -14,11 +14,11 @@ func init() {
 	define("DeleteBucketTagging", "DELETE /BUCKET?tagging", s3.RuleManage, func(c *call) (any, error) {
 		return c.changeTags(func(objects.Pair) bool { return true }, nil)
 	})
-	define("GetObjectTagging", "GET /BUCKET/KEY?tagging", s3.RuleRead, getObjectTags)
-	define("PutObjectTagging", "PUT /BUCKET/KEY?tagging", s3.RuleWrite, putObjectTags)
+	define("GetObjectTagging", "GET /BUCKET/KEY?tagging", s3.RuleRead, getObjectTags).versioned()
+	define("PutObjectTagging", "PUT /BUCKET/KEY?tagging", s3.RuleWrite, putObjectTags).versioned()
 	define("DeleteObjectTagging", "DELETE /BUCKET/KEY?tagging", s3.RuleWrite, func(c *call) (any, error) {
-		return http.StatusNoContent, c.s3.SetTags(c.Context(), c.Caller, c.Path, nil)
-	})
+		return http.StatusNoContent, c.setObjectTags(nil)
+	}).versioned()
 
 	const control = "Of S3 Control, for buckets. The account in the request is not used."
 	define("ListTagsForResource", "GET /TAGS", s3.RuleRead, listResourceTags).differs(control)
@@ -40,7 +40,19 @@ type tagSet struct {
 
 type tagging struct {
 	strict
-	TagSet tagSet
+	TagSet *tagSet
+}
+
+// readTags returns those of the body. One without a TagSet is refused, because it would remove all tags.
+func (c *call) readTags(a s3.Access) ([]objects.Pair, error) {
+	var in tagging
+	if err := c.decodeFor(a, &in, maxSettings); err != nil {
+		return nil, err
+	}
+	if in.TagSet == nil {
+		return nil, malformedXML("The document needs a TagSet.")
+	}
+	return in.TagSet.pairs(), nil
 }
 
 func (s tagSet) pairs() (pairs []objects.Pair) {
@@ -60,11 +72,10 @@ func viewTags(pairs []objects.Pair) (s tagSet) {
 
 // changeTags removes some tags of the bucket, and adds others.
 func (c *call) changeTags(remove func(objects.Pair) bool, add []objects.Pair) (any, error) {
-	return http.StatusNoContent, c.updateBucket(s3.BucketChange{Tags: func(old []objects.Pair) []objects.Pair {
-		tags := append(slices.DeleteFunc(slices.Clone(old), remove), add...)
-		slices.SortFunc(tags, byKey)
-		return tags
-	}})
+	return http.StatusNoContent, c.updateBucket(func(b *objects.Bucket) {
+		b.Tags = append(slices.DeleteFunc(slices.Clone(b.Tags), remove), add...)
+		slices.SortFunc(b.Tags, byKey)
+	})
 }
 
 func getBucketTags(c *call) (any, error) {
@@ -75,15 +86,15 @@ func getBucketTags(c *call) (any, error) {
 	if len(b.Tags) == 0 {
 		return nil, unconfigured("NoSuchTagSet")
 	}
-	return root{"Tagging", tagging{TagSet: viewTags(b.Tags)}}, nil
+	return root{"Tagging", tagging{TagSet: new(viewTags(b.Tags))}}, nil
 }
 
 func putBucketTags(c *call) (any, error) {
-	var in tagging
-	if err := c.decodeFor(s3.Manage, &in, maxSettings); err != nil {
+	tags, err := c.readTags(s3.Manage)
+	if err != nil {
 		return nil, err
 	}
-	return c.changeTags(func(objects.Pair) bool { return true }, in.TagSet.pairs())
+	return c.changeTags(func(objects.Pair) bool { return true }, tags)
 }
 
 func getObjectTags(c *call) (any, error) {
@@ -91,15 +102,22 @@ func getObjectTags(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return root{"Tagging", tagging{TagSet: viewTags(o.Tags)}}, nil
+	c.setVersion(o.Version())
+	return root{"Tagging", tagging{TagSet: new(viewTags(o.Tags))}}, nil
 }
 
 func putObjectTags(c *call) (any, error) {
-	var in tagging
-	if err := c.decodeFor(s3.Label, &in, maxSettings); err != nil {
+	tags, err := c.readTags(s3.Label)
+	if err != nil {
 		return nil, err
 	}
-	return http.StatusOK, c.s3.SetTags(c.Context(), c.Caller, c.Path, in.TagSet.pairs())
+	return http.StatusOK, c.setObjectTags(tags)
+}
+
+func (c *call) setObjectTags(tags []objects.Pair) error {
+	version, err := c.s3.SetTags(c.Context(), c.Caller, c.Path, tags)
+	c.setVersion(version)
+	return err
 }
 
 type resourceTags struct {

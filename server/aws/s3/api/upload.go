@@ -12,11 +12,12 @@ import (
 )
 
 func init() {
-	define("CreateMultipartUpload", "POST /BUCKET/KEY?uploads", s3.RuleWrite, createUpload).
+	define("CreateMultipartUpload", "POST /BUCKET/KEY?uploads", s3.RuleWrite, createUpload).encrypting().
 		differs("An upload is aborted after 7 days.")
-	define("UploadPart", "PUT /BUCKET/KEY?partNumber&uploadId", s3.RuleWrite, uploadPart)
-	define("UploadPartCopy", "PUT /BUCKET/KEY?partNumber&uploadId copy", s3.RuleWrite, copyPart)
-	define("CompleteMultipartUpload", "POST /BUCKET/KEY?uploadId", s3.RuleWrite, completeUpload).conditional()
+	define("UploadPart", "PUT /BUCKET/KEY?partNumber&uploadId", s3.RuleWrite, uploadPart).encrypting()
+	define("UploadPartCopy", "PUT /BUCKET/KEY?partNumber&uploadId copy", s3.RuleWrite, copyPart).encrypting()
+	define("CompleteMultipartUpload", "POST /BUCKET/KEY?uploadId", s3.RuleWrite, completeUpload).conditional().
+		encrypting()
 	define("AbortMultipartUpload", "DELETE /BUCKET/KEY?uploadId", s3.RuleWrite, func(c *call) (any, error) {
 		return http.StatusNoContent, c.s3.AbortUpload(c.Context(), c.Caller, c.upload())
 	})
@@ -24,7 +25,17 @@ func init() {
 }
 
 func (c *call) upload() s3.UploadPath {
-	return s3.UploadPath{Path: c.Path, ID: c.query.Get("uploadId")}
+	return s3.UploadPath{Path: c.Path, ID: c.query.Get("uploadId"), Encrypted: c.wantsEncryption()}
+}
+
+// describeUpload sets the headers that say how an upload is kept.
+func (c *call) describeUpload(u s3.Upload) {
+	at, rule := u.Expires()
+	c.Writer.Header().Set("X-Amz-Abort-Date", httpTime(at))
+	if rule != "" {
+		c.Writer.Header().Set("X-Amz-Abort-Rule-Id", rule)
+	}
+	c.setEncryption(u.Encrypted)
 }
 
 func createUpload(c *call) (any, error) {
@@ -43,8 +54,9 @@ func createUpload(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := c.Writer.Header()
-	if h.Set("X-Amz-Abort-Date", httpTime(u.Expires())); kind.Algorithm != "" {
+	c.describeUpload(u)
+	if kind.Algorithm != "" {
+		h := c.Writer.Header()
 		h.Set(checksumPrefix+"Algorithm", kind.Algorithm)
 		h.Set(checksumPrefix+"Type", checksumType(kind))
 	}
@@ -55,7 +67,7 @@ func createUpload(c *call) (any, error) {
 }
 
 func uploadPart(c *call) (any, error) {
-	n, numberErr := number("partNumber", c.query.Get("partNumber"), 0)
+	n, numberErr := c.partNumber()
 	body, err := c.data()
 	if err = cmp.Or(numberErr, err); err != nil {
 		return nil, err
@@ -65,31 +77,35 @@ func uploadPart(c *call) (any, error) {
 		return nil, err
 	}
 	c.Writer.Header()["ETag"] = []string{quoted(part.ETag)}
+	c.setEncryption(len(part.Key) > 0)
 	setChecksum(c.Writer.Header(), part.Checksum)
 	return http.StatusOK, nil
 }
 
 func copyPart(c *call) (any, error) {
-	n, numberErr := number("partNumber", c.query.Get("partNumber"), 0)
+	n, numberErr := c.partNumber()
 	source, err := c.source()
 	if err = cmp.Or(numberErr, err); err != nil {
 		return nil, err
 	}
+	text := c.header.Get(copySource + "-Range")
+	first, last, ok := parseRange(text)
+	if text != "" && (!ok || first < 0 || last < 0) {
+		return nil, badArgument("Invalid x-amz-copy-source-range %q (want bytes=FIRST-LAST).", text)
+	}
 	part, err := c.s3.CopyPart(c.Context(), c.Caller, c.upload(), n, source, func(o s3.Object) (s3.Range, error) {
-		text := c.header.Get(copySource + "-Range")
 		if text == "" {
 			return s3.Range{Length: o.Size}, c.checkSource(o)
 		}
-		first, last, ok := parseRange(text)
-		if !ok || first < 0 || last < 0 || last >= o.Size {
-			return s3.Range{}, badArgument("Invalid x-amz-copy-source-range %q (want bytes=FIRST-LAST within the "+
-				"source's %d bytes).", text, o.Size)
+		if last >= o.Size {
+			return s3.Range{}, badArgument("The range %s is not within the source's %d bytes.", text, o.Size)
 		}
 		return s3.Range{Offset: first, Length: last - first + 1}, c.checkSource(o)
 	})
 	if err != nil {
 		return nil, err
 	}
+	c.setEncryption(len(part.Key) > 0)
 	return root{"CopyPartResult", copyResult{ETag: quoted(part.ETag), LastModified: timestamp(part.Modified),
 		checksums: checksumsOf(part.Checksum)}}, nil
 }
@@ -100,6 +116,8 @@ type partView struct {
 	Size               int64
 	checksums
 }
+
+var checksumTypes = choiceOf("COMPOSITE FULL_OBJECT", "")
 
 func completeUpload(c *call) (any, error) {
 	var in struct {
@@ -120,7 +138,10 @@ func completeUpload(c *call) (any, error) {
 	if want.Checksum, wrong = c.checksum(); ifErr != nil || wrong != nil {
 		return nil, cmp.Or(ifErr, wrong)
 	}
-	if named := c.header.Get(checksumPrefix + "Type"); named != "" {
+	if named := strings.ToUpper(c.header.Get(checksumPrefix + "Type")); named != "" {
+		if err := checksumTypes.check("InvalidRequest", "x-amz-checksum-type", named); err != nil {
+			return nil, err
+		}
 		want.Composite = new(named == "COMPOSITE")
 	}
 	if text := c.header.Get("X-Amz-Mp-Object-Size"); text != "" {
@@ -145,7 +166,7 @@ func completeUpload(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	setExpiration(c.Writer.Header(), o)
+	c.describeStorage(o)
 	return root{"CompleteMultipartUploadResult", c.written(o)}, nil
 }
 
@@ -175,6 +196,7 @@ func listParts(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.describeUpload(u)
 	out := struct {
 		Bucket string
 		uploadView

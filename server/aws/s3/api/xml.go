@@ -17,7 +17,6 @@ import (
 const (
 	xmlType      = "application/xml"
 	namespace    = "http://s3.amazonaws.com/doc/2006-03-01/"
-	nullVersion  = "null"
 	storageClass = "STANDARD"
 	// maxSettings and maxList are the largest bodies with a configuration, and with a list of keys or parts.
 	maxSettings, maxList = 64 << 10, 4 << 20
@@ -99,13 +98,74 @@ func (c *call) readXML(into any, limit int64) (bool, error) {
 	if bytes.Count(text.Bytes(), []byte("<")) > maxMarkup {
 		return true, malformedXML("The document has too many elements.")
 	}
-	switch err := xml.Unmarshal(text.Bytes(), into).(type) { //nolint:errorlint // the decoder wraps none
+	if err := parseXML(text.Bytes(), into); err != nil {
+		return true, err
+	}
+	return true, c.Reauthenticate()
+}
+
+var (
+	// absentElements are those of AWS's requests that ask for what is not there.
+	absentElements = words(`Transition NoncurrentVersionTransition Location Bucket LastModifiedTime Size
+		LoggingEnabled TopicConfiguration QueueConfiguration CloudFunctionConfiguration EventBridgeConfiguration
+		ChecksumMD5 ChecksumSHA512 ChecksumXXHASH3 ChecksumXXHASH64 ChecksumXXHASH128`)
+	// listElements are those that may be repeated.
+	listElements = words(`Rule CORSRule Tag Grant Object Part AllowedOrigin AllowedMethod AllowedHeader ExposeHeader`)
+)
+
+func parseXML(text []byte, into any) error {
+	switch err := xml.Unmarshal(text, into).(type) { //nolint:errorlint // the decoder wraps none
 	case nil:
-		return true, c.Reauthenticate()
+		return checkRepetitions(text)
 	case unknownElement:
-		return true, notImplemented("The element %s is not implemented.", string(err))
+		if absentElements[string(err)] {
+			return notImplemented("The element %s is not implemented.", string(err))
+		}
+		return malformedXML("The element %s is unknown, or in the wrong place.", string(err))
 	default:
-		return true, malformedXML("The XML you provided was not well-formed: %v", err)
+		return malformedXML("The XML you provided was not well-formed: %v", err)
+	}
+}
+
+// checkRepetitions refuses a second document, and a field with two values. encoding/xml would drop one of them.
+func checkRepetitions(text []byte) error {
+	type field struct {
+		parent int
+		name   string
+	}
+	var (
+		numbers = map[field]int{} // the repetitions of a field share a number, because they are decoded into one
+		values  = map[int]string{}
+		open    = []int{0}
+		value   []byte
+		isLeaf  bool
+	)
+	decoder := xml.NewDecoder(bytes.NewReader(text))
+	for count := 1; ; count++ {
+		token, _ := decoder.Token() // the first document is well-formed
+		switch t := token.(type) {
+		case nil:
+			return nil
+		case xml.StartElement:
+			if len(open) == 1 && len(numbers) > 0 {
+				return malformedXML("The body has more than one document.")
+			}
+			f := field{open[len(open)-1], t.Name.Local}
+			if numbers[f] == 0 || listElements[f.name] {
+				numbers[f] = count
+			}
+			open = append(open, numbers[f])
+			value, isLeaf = value[:0], true
+		case xml.CharData:
+			value = append(value, t...)
+		case xml.EndElement:
+			number := open[len(open)-1]
+			if old, seen := values[number]; isLeaf && seen && old != string(value) {
+				return malformedXML("The element %s has several values.", t.Name.Local)
+			}
+			values[number] = string(value)
+			open, isLeaf = open[:len(open)-1], false
+		}
 	}
 }
 

@@ -270,10 +270,20 @@ export interface BucketObject {
   /** in bytes */
   size: number;
   modified_at: Time;
+  /** Version is empty in a bucket without versioning. */
+  version?: string;
+  /** the key has a later version */
+  superseded?: boolean;
+  /** it has no data, and hides the earlier versions */
+  delete_marker?: boolean;
 }
 
 /** BucketPage has objects whose keys begin with a prefix, in the order of the keys. */
 export interface BucketPage {
+  /** Enabled or Suspended, if the bucket has versions */
+  versioning?: string;
+  /** goes with Marker in a list of versions */
+  version_marker?: string;
   objects: BucketObject[];
   /** each stands for the keys that are equal up to the next slash */
   folders: string[];
@@ -1576,6 +1586,8 @@ export interface LostObject {
   key: string;
   /** in bytes */
   size: number;
+  /** Version is empty in a bucket without versioning. */
+  version?: string;
 }
 
 /** Operation is a requested change to an instance. */

@@ -30,8 +30,9 @@ const create = () =>
   });
 
 async function remove(name: string) {
-  const { objects, folders } = await readFolder(name);
-  if (objects.length + folders.length > 0) throw new Error(`Delete the objects of ${name} first.`);
+  const { objects, folders, versioning } = await readFolder(name, { versions: true });
+  const content = versioning ? "objects and versions" : "objects";
+  if (objects.length + folders.length > 0) throw new Error(`Delete the ${content} of ${name} first.`);
   askDelete(`the bucket ${name}`, deletion("/v1/buckets", name, ""), "Another project can then take its name.");
 }
 

@@ -14,11 +14,15 @@ import { Await, Empty, messageOf, Page } from "../../widgets/page";
 import { Filter, NoMatch, Table } from "../../widgets/table";
 
 export const bucketPath = (name: string) => `/v1/buckets/${encodeURIComponent(name)}`;
-const objectPath = (bucket: string, key: string) => `${bucketPath(bucket)}/object${query({ key })}`;
-const folderHref = (bucket: string, folder: string) => href("buckets", bucket) + query({ folder });
+const objectPath = (bucket: string, key: string, version?: string) =>
+  `${bucketPath(bucket)}/object${query({ key, version })}`;
+const folderHref = (bucket: string, folder: string) =>
+  href("buckets", bucket) + query({ folder, versions: parameter("versions") });
 
-export const readFolder = (bucket: string, prefix = "", marker = "") =>
-  get<Listing>(`${bucketPath(bucket)}/objects${query({ prefix, marker })}`);
+type Selection = { prefix?: string; marker?: string; versions?: boolean; version_marker?: string };
+
+export const readFolder = (bucket: string, selection: Selection) =>
+  get<Listing>(`${bucketPath(bucket)}/objects${query(selection)}`);
 
 /** The most that one request can store. */
 const maxBytes = 5 * 2 ** 30;
@@ -72,8 +76,19 @@ const askUpload = (bucket: string, folder: string) =>
     change: (values) => ({ requests: [], follow: async () => void uploadAll(bucket, values) }),
   });
 
-const remove = (bucket: string, key: string) =>
-  askDelete(`the object ${key}`, { requests: [{ method: "DELETE", path: objectPath(bucket, key) }] });
+/** Says what a deletion does, if that is more than to destroy data. */
+function consequence(object: BucketObject, version?: string, versioning?: string) {
+  if (version) return object.superseded ? undefined : "This cannot be undone. The version before it becomes current.";
+  if (versioning === "Enabled") return "Its versions stay, and count in the quota.";
+  return versioning && "Its version null is deleted for good. Other versions stay, and count in the quota.";
+}
+
+const remove = (bucket: string, object: BucketObject, version?: string, versioning?: string) =>
+  askDelete(
+    version ? `the version ${version} of ${object.key}` : `the object ${object.key}`,
+    { requests: [{ method: "DELETE", path: objectPath(bucket, object.key, version) }] },
+    consequence(object, version, versioning),
+  );
 
 type Place = { bucket: string; folder: string };
 
@@ -95,28 +110,39 @@ function Trail({ bucket, folder }: Place) {
 /** A folder has no object. */
 type Row = { id: string; object?: BucketObject };
 
-function Objects({ bucket, folder, listing: { folders, objects } }: Place & { listing: Listing }) {
+function Objects({ bucket, folder, listing: { folders, objects, versioning } }: Place & { listing: Listing }) {
   // Some clients store an empty object under the name of a folder.
   const nameOf = (key: string) => key.slice(folder.length) || "(this folder)";
+  const versions = parameter("versions") !== "";
+  const versionOf = (object: BucketObject) => (versions ? object.version : undefined);
+  const link = ({ id, object }: Row) => {
+    if (!object) return <a href={folderHref(bucket, id)}>{nameOf(id)}</a>;
+    if (object.delete_marker) return nameOf(id);
+    return (
+      <a href={apiRoot() + objectPath(bucket, id, versionOf(object))} download={nameOf(id)}>
+        {nameOf(id)}
+      </a>
+    );
+  };
+  const Version = ({ object }: Row) => object && `${object.version ?? ""}${object.superseded ? "" : " (latest)"}`;
   return (
     <Table<Row>
       label="Objects"
       rows={[...folders.map((id) => ({ id })), ...objects.map((object) => ({ id: object.key, object }))]}
+      keyOf={({ id, object }) => `${object?.version} ${id}`}
       empty={parameter("q") ? <NoMatch /> : <Empty text="No objects here." />}
       columns={{
-        Name: ({ id, object }) =>
-          object ? (
-            <a href={apiRoot() + objectPath(bucket, id)} download={nameOf(id)}>
-              {nameOf(id)}
-            </a>
-          ) : (
-            <a href={folderHref(bucket, id)}>{nameOf(id)}</a>
-          ),
-        Size: ({ object }) => object && bytes(object.size),
+        Name: link,
+        ...(versions && { Version }),
+        Size: ({ object }) => object && (object.delete_marker ? "delete marker" : bytes(object.size)),
         Changed: ({ object }) => object && date(object.modified_at),
         Actions: ({ id, object }) =>
           object && (
-            <Button rule="s3:write" label={`Delete ${nameOf(id)}`} onClick={() => remove(bucket, id)}>
+            <Button
+              rule="s3:write"
+              label={`Delete ${nameOf(id)}${versions ? `, version ${object.version}` : ""}`}
+              onClick={() => remove(bucket, object, versionOf(object), versioning)}
+            >
               Delete…
             </Button>
           ),
@@ -129,11 +155,22 @@ export function BucketPage({ bucket }: { bucket: string }) {
   const folder = parameter("folder");
   const prefix = folder + parameter("q");
   const after = parameter("after");
-  const loaded = useLoad(() => readFolder(bucket, prefix, after), [], [prefix, after]);
+  const versions = parameter("versions") !== "";
+  const selection = { prefix, marker: after, versions, version_marker: after && parameter("version") };
+  const loaded = useLoad(() => readFolder(bucket, selection), [], Object.values(selection));
   const next = loaded.data?.marker;
+  const turnTo = (key: string, version = "") => {
+    setParameter("after", key);
+    setParameter("version", version);
+  };
+  const toggleVersions = () => {
+    turnTo("");
+    setParameter("versions", versions ? "" : "all");
+  };
   const tools = (
     <>
       <Filter hint="Name begins with" resets="after" />
+      {loaded.data?.versioning && <Button onClick={toggleVersions}>{versions ? "Hide" : "Show"} versions</Button>}
       <Button look="primary" rule="s3:write" onClick={() => askUpload(bucket, folder)}>
         Upload files
       </Button>
@@ -144,8 +181,8 @@ export function BucketPage({ bucket }: { bucket: string }) {
       <Trail bucket={bucket} folder={folder} />
       <Await {...loaded}>{(listing) => <Objects bucket={bucket} folder={folder} listing={listing} />}</Await>
       <div class="buttons">
-        {after && <Button onClick={() => setParameter("after", "")}>First page</Button>}
-        {next && <Button onClick={() => setParameter("after", next)}>Next page</Button>}
+        {after && <Button onClick={() => turnTo("")}>First page</Button>}
+        {next && <Button onClick={() => turnTo(next, loaded.data?.version_marker)}>Next page</Button>}
       </div>
     </Page>
   );

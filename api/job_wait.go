@@ -35,7 +35,7 @@ func (c *Client) WaitJob(ctx context.Context, changed Job) (Job, error) {
 	if err != nil || changed.Run != nil {
 		return j, cmp.Or(runErr, err)
 	}
-	if err := c.Watching(nil).DeploymentFailure(ctx, changed); err != nil {
+	if err := c.current(nil).DeploymentFailure(ctx, changed); err != nil {
 		return j, err
 	}
 	switch d := j.Deployment; {

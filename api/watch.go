@@ -36,6 +36,13 @@ func (c *Client) Watching(w *Watch) *Client {
 	return &other
 }
 
+// current is Watching without stale reads: an old state may lack the change that the caller waits for.
+func (c *Client) current(w *Watch) *Client {
+	other := c.Watching(w)
+	other.stale = false
+	return other
+}
+
 // readQuery returns a query with the parameters of Stale and Watching.
 func (c *Client) readQuery(query url.Values) url.Values {
 	all := url.Values{}
@@ -70,8 +77,7 @@ const (
 
 // await reads a value until done accepts it, and returns the last one that it has got.
 func await[T any](ctx context.Context, c *Client, read func(*Client) (T, error), done func(T) bool) (last T, _ error) {
-	c = c.Watching(&Watch{Wait: awaitWait})
-	c.stale = false // an old state may lack the change that the caller waits for
+	c = c.current(&Watch{Wait: awaitWait})
 	answered := time.Now()
 	for {
 		value, err := read(c)

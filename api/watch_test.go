@@ -88,10 +88,11 @@ func TestWaitJobTellsTheOutcome(t *testing.T) {
 		{batch, `"runs": [{"number": 7, "status": "failed"}]`, "has ended as failed"},
 		{batch, `"runs": []`, "no record of run 7"},
 	} {
-		_, err := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
+		_, err := clientOf(t, func(w http.ResponseWriter, r *http.Request) {
+			require.False(t, r.URL.Query().Has("stale"), r.URL)
 			w.Header().Set("X-Kilonova-Index", "1")
 			fmt.Fprintf(w, `{"name": "a", %s}`, c.answer)
-		}).WaitJob(t.Context(), c.changed)
+		}).Stale().WaitJob(t.Context(), c.changed)
 		require.Contains(t, fmt.Sprint(err), c.want)
 	}
 }

@@ -24,7 +24,8 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 	testtool.Slow(t)
 	w := newWalk(t, "")
 	w.described = openapitest.New(t, w.send(request{method: http.MethodGet, path: "/v1/openapi.json"}).Body.Bytes())
-	w.visitAll(w.plan(slices.DeleteFunc(w.services, func(s *httpapi.Service) bool { return s.Name != "native" })))
+	services := slices.Clone(w.services) // the handler has the original
+	w.visitAll(w.plan(slices.DeleteFunc(services, func(s *httpapi.Service) bool { return s.Name != "native" })))
 	w.recoverLostVolume()
 	require.Equal(t, openapitest.NeedAgents, w.described.WithoutSuccess())
 }

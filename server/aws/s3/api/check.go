@@ -75,6 +75,9 @@ func differ(values []string) bool {
 
 // checkForm refuses a request that is malformed or ambiguous, or that the action would carry out only in part.
 func (c *call) checkForm(a *action) error {
+	if a == preflight { // its URL is that of another action, whose errors the page must be able to read
+		return nil
+	}
 	for name, values := range c.header { // order-free: any of them is refused
 		if err := checkHeader(name, values); err != nil {
 			return err
@@ -121,7 +124,7 @@ func (c *call) checkVersion(a *action) error {
 		return nil
 	case !objects.ValidVersion(c.Path.Version):
 		return s3.ErrVersion
-	case a.hasVersions || a == preflight:
+	case a.hasVersions:
 		return nil
 	}
 	b, err := c.s3.Peek(c.Context(), c.Bucket)

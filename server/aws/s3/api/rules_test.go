@@ -302,3 +302,19 @@ func TestSimultaneousWritesOfSettingsSucceed(t *testing.T) {
 	require.Equal(t, "50", c.ok(c.owner, "GET /box?tagging", "").first("Key"))
 	require.Equal(t, "Suspended", c.ok(c.owner, "GET /box?versioning", "").first("Status"))
 }
+
+// A presigned URL has headers as parameters, and a browser sends its preflight to that URL.
+func TestPreflightTakesTheParametersOfAnyAction(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /box?cors", nested(nested("*", "AllowedOrigin")+nested("PUT", "AllowedMethod"), "C", "CORSRule"))
+	queries := []string{"versionId=null", "uploadId=", "prefix=a&prefix=b"}
+	for name, values := range headerChoices {
+		for _, value := range slices.Concat(values.present, values.absent) {
+			queries = append(queries, name+"="+value)
+		}
+	}
+	for _, query := range queries {
+		c.ok(anonymous, "OPTIONS /box/k?"+query, "", "Origin", "https://example.org",
+			"Access-Control-Request-Method", "PUT")
+	}
+}

@@ -45,16 +45,21 @@ func (how Copying) source(r state.Reader, c policy.Caller) (Object, error) {
 	return from, err
 }
 
-// checkInPlace refuses a copy onto the same key that asks for nothing, or whose headers or tags would be ignored.
-func (how Copying) checkInPlace(from Object, to objects.Properties) error {
-	// Some HTTP libraries add a type to every PUT.
-	headers := slices.DeleteFunc(slices.Clone(to.Headers), func(h objects.Pair) bool { return h.Key == "content-type" })
-	changesMore := !how.KeepTags || how.Algorithm != "" || to.Encrypted || how.Source.Version != ""
+// checkInPlace refuses a copy onto the same key whose headers or tags would be ignored, or whose only effect would
+// be the loss of grants that the request does not mention.
+func (how Copying) checkInPlace(from Object, t Target) error {
+	changes := !how.KeepHeaders || !how.KeepTags || how.Algorithm != "" || t.Encrypted || how.Source.Version != ""
+	// Clients guess a type or add a default one, so it counts only where it may be the purpose of the request.
+	headers := slices.DeleteFunc(slices.Clone(t.Headers), func(h objects.Pair) bool {
+		return h.Key == "content-type" && changes
+	})
 	switch {
-	case how.KeepHeaders && (!changesMore || !hasAll(from.Headers, headers)):
-		return invalid("InvalidRequest", "A copy of an object onto itself needs the metadata directive REPLACE.")
-	case how.KeepTags && !hasAll(from.Tags, to.Tags):
+	case how.KeepHeaders && !hasAll(from.Headers, headers):
+		return invalid("InvalidRequest", "New metadata of an object needs the metadata directive REPLACE.")
+	case how.KeepTags && !hasAll(from.Tags, t.Tags):
 		return invalid("InvalidRequest", "New tags of an object need the tagging directive REPLACE.")
+	case !changes && !t.HasACL && len(from.Grants) > 0:
+		return invalid("InvalidRequest", "A copy of the object onto itself would remove its grants (want an ACL).")
 	}
 	return nil
 }
@@ -73,9 +78,7 @@ func (s *Service) Copy(ctx context.Context, c policy.Caller, t Target, how Copyi
 		}
 		req := &objects.PutRequest{Object: objects.Object{Properties: properties, Key: t.Key}, If: t.If}
 		if from.BucketID == b.ID && from.Key == t.Key {
-			asked := properties
-			asked.Encrypted = t.Encrypted || (properties.Encrypted && !from.Encrypted) // a default asks for nothing
-			if err := how.checkInPlace(from, asked); err != nil {
+			if err := how.checkInPlace(from, t); err != nil {
 				return Object{}, err
 			}
 			if from.Superseded == 0 { // a change of headers must not undo a write

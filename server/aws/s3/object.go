@@ -138,7 +138,8 @@ type Target struct {
 	Path
 	objects.Properties
 	If       objects.Condition
-	HandOver bool // the request has the ACL bucket-owner-full-control
+	HasACL   bool // the request names an ACL, which may be private
+	HandOver bool // that ACL is bucket-owner-full-control
 }
 
 // prepare checks a new object, and returns its bucket and properties. A writer from another project gets a

@@ -58,7 +58,7 @@ func TestEachWriteEncrypts(t *testing.T) {
 			check("form", data, c.send(c.form(data, append([]string{"key", "form"}, asks...)...)))
 			check("copy", data, c.ok(c.owner, "PUT /box/copy", "", fromPlain...))
 			check("shared", data, c.ok(c.owner, "PUT /box/shared", "", copySource, "box/put"))
-			c.refused("InvalidRequest", c.owner, "PUT /box/put", "", copySource, "box/put")
+			check("put", data, c.ok(c.owner, "PUT /box/put", "", copySource, "box/put"))
 			large := strings.Repeat(data, s3.MinPartSize/len(data)+1)
 			for _, source := range []string{"box/plain", "box/put"} {
 				upload := c.upload("/box/parts", asks...)

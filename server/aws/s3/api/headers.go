@@ -52,7 +52,8 @@ func (c *call) target() (t s3.Target, err error) {
 			t.Tags = append(t.Tags, objects.Pair{Key: key, Value: value})
 		}
 	}
-	if t.Grants, _, err = c.grantsInHeaders(); err != nil {
+	t.Grants, t.HasACL, err = c.grantsInHeaders()
+	if err != nil {
 		return t, err
 	}
 	t.If, err = c.condition()

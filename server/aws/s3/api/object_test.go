@@ -473,7 +473,7 @@ func TestRequestIsNotDoneInPart(t *testing.T) {
 	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /box", "", "X-Amz-Acl", "public-read")
 
 	c.ok(c.owner, "PUT /box/k", "data")
-	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "/box/k")
+	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "/box/k", "Content-Type", "text/html")
 	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "/box/k", "X-Amz-Meta-A", "b",
 		"X-Amz-Tagging-Directive", "REPLACE")
 	c.ok(c.owner, "PUT /box/k", "", copySource, "/box/k", "X-Amz-Meta-A", "b", "X-Amz-Metadata-Directive", "REPLACE")

@@ -318,3 +318,22 @@ func TestPreflightTakesTheParametersOfAnyAction(t *testing.T) {
 			"Access-Control-Request-Method", "PUT")
 	}
 }
+
+func TestHarmlessCopyOntoItself(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /box/k", "data", "X-Amz-Meta-A", "b")
+	for _, headers := range [][]string{nil, {"X-Amz-Storage-Class", storageClass}, {"X-Amz-Meta-A", "b"},
+		{"X-Amz-Acl", "public-read"}} {
+		c.Pass(time.Hour)
+		before := c.ok(c.owner, "HEAD /box/k", "")
+		c.ok(c.owner, "PUT /box/k", "", append(headers, copySource, "box/k")...)
+		after := c.ok(c.owner, "HEAD /box/k", "")
+		require.NotEqual(t, before.Get("Last-Modified"), after.Get("Last-Modified"))
+		require.Equal(t, "b", after.Get("X-Amz-Meta-A"))
+	}
+	c.ok(c.owner, "PUT /box?encryption", encryptionOf(aes256))
+	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "box/k")
+	require.Equal(t, "data", c.ok(anonymous, "GET /box/k", "").body)
+	c.ok(c.owner, "PUT /box/k", "", copySource, "box/k", "X-Amz-Acl", "private")
+	c.refused("AccessDenied", anonymous, "GET /box/k", "")
+}

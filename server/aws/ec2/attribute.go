@@ -3,8 +3,6 @@ package ec2
 import (
 	"encoding/xml"
 	"errors"
-	"net/url"
-	"reflect"
 )
 
 // setting is an attribute that must have a value, in a request or an answer.
@@ -50,19 +48,4 @@ type itemList[T any] struct {
 
 func unknownAttribute(name string) error {
 	return invalid("Value (%s) for parameter attribute is invalid. Unknown attribute.", name)
-}
-
-// needsChange makes an action refuse a request whose only parameter names the resource.
-func (a *action) needsChange() *action {
-	run := a.run
-	a.run = func(c *call, params url.Values) (any, error) {
-		if err := decodeForm(params, reflect.New(a.input).Interface()); err != nil { // such as a missing id
-			return nil, err
-		}
-		if len(params) == 1 {
-			return nil, combination("No attributes specified.")
-		}
-		return run(c, params)
-	}
-	return a
 }

@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
-func TestAmbiguousAndEmptyRequestsAreRefused(t *testing.T) {
+func TestAmbiguousRequestsAreRefused(t *testing.T) {
 	c := newNetworked(t)
 	s := c.newStack()
 	id := c.running("NetworkInterface.1.DeviceIndex", "0", "NetworkInterface.1.SubnetId", s.public,
@@ -41,16 +42,52 @@ func TestAmbiguousAndEmptyRequestsAreRefused(t *testing.T) {
 		"UpdateSecurityGroupRuleDescriptionsEgress IpPermissions.1.IpProtocol -1 GroupId " + group +
 			" IpPermissions.1.IpRanges.1.CidrIp 0.0.0.0/0 IpPermissions.1.IpRanges.1.Description a" +
 			" IpPermissions.1.IpRanges.2.CidrIp 0.0.0.0/0 IpPermissions.1.IpRanges.2.Description b",
-		"ModifyVpcAttribute VpcId " + s.vpc,
-		"ModifySubnetAttribute SubnetId " + s.public,
-		"ModifyInstanceMetadataOptions InstanceId " + id,
-		"ModifyVolume VolumeId " + c.availableVolume("Size", "1"),
 	} {
 		words := strings.Fields(line)
 		c.no("InvalidParameterCombination", words[0], words[1:]...)
 	}
 	c.do("ModifyInstanceAttribute", "InstanceId", id, "Attribute", "disableApiStop", "Value", "true",
 		"DisableApiStop.Value", "true")
+}
+
+func TestEmptyAndRepeatedChangesSucceed(t *testing.T) {
+	c := newNetworked(t)
+	s := c.newStack()
+	id := c.running("SubnetId", s.public)
+	instance := c.do("DescribeInstances")
+	c.do("ModifyVpcAttribute", "VpcId", s.vpc)
+	c.do("ModifySubnetAttribute", "SubnetId", s.public)
+	c.do("ModifyInstanceMetadataOptions", "InstanceId", id)
+	c.do("ModifyNetworkInterfaceAttribute", "NetworkInterfaceId", instance.first("networkInterfaceId"))
+	c.do("ModifyVolume", "VolumeId", c.availableVolume("Size", "1"))
+	c.do("ModifyImageAttribute", "ImageId", c.putImage(func(img *images.Image) { img.ProjectID = c.member.Project }),
+		"Attribute", "description", "Description.Value", "a", "OperationType", "remove", "UserGroup.1", "all")
+
+	devices := func(values ...string) []string {
+		pairs := []string{"InstanceId", id}
+		for i, value := range values {
+			item := fmt.Sprintf("BlockDeviceMapping.%d.", i+1)
+			pairs = append(pairs, item+"DeviceName", instance.first("deviceName"),
+				item+"Ebs.DeleteOnTermination", value)
+		}
+		return pairs
+	}
+	c.do("ModifyInstanceAttribute", devices("false", "false")...)
+	c.no("InvalidParameterCombination", "ModifyInstanceAttribute", devices("false", "true")...)
+
+	group := instance.first("groupId")
+	rule := c.do("AuthorizeSecurityGroupIngress", "GroupId", group, "IpProtocol", "-1", "CidrIp", "10.0.0.0/8")
+	rules := func(blocks ...string) []string {
+		pairs := []string{"GroupId", group}
+		for i, block := range blocks {
+			item := fmt.Sprintf("SecurityGroupRule.%d.SecurityGroupRule", i+1)
+			pairs = append(pairs, item+"Id", rule.first("securityGroupRuleId"), item+".IpProtocol", "-1",
+				item+".CidrIpv4", block)
+		}
+		return pairs
+	}
+	c.do("ModifySecurityGroupRules", rules("10.1.0.0/16", "10.1.0.0/16")...)
+	c.no("InvalidParameterCombination", "ModifySecurityGroupRules", rules("10.1.0.0/16", "10.2.0.0/16")...)
 }
 
 func TestRequestsAreNotDoneInPart(t *testing.T) {

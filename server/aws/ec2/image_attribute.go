@@ -83,7 +83,7 @@ func (in modifyImageInput) normalize() (*modifyImageInput, error) {
 		return nil, combination("Value is only for the attribute description.")
 	case in.Value != "" && in.Description != nil && in.Value != in.Description.Value:
 		return nil, combination("Value and Description differ.")
-	case in.Attribute == "description" && len(listed) > 0:
+	case in.Attribute == "description" && in.Description == nil && len(listed) > 0:
 		return nil, combination("UserId and UserGroup are only for the attribute launchPermission.")
 	case in.Attribute == "description" && in.Description == nil:
 		in.Description = &textAttribute{in.Value}

@@ -200,7 +200,7 @@ func protect(c *call, ins *instances.Instance, rule instances.Lifecycle, on bool
 }
 
 func (a *instanceAttributes) changeMappings(c *call, ins *instances.Instance) error {
-	attached, named := instanceDisks(c, ins.ID), map[int]bool{}
+	attached, wanted := instanceDisks(c, ins.ID), map[int]bool{}
 	for _, m := range a.BlockDeviceMapping {
 		i := slices.IndexFunc(attached, func(a *volumes.Attachment) bool {
 			return sameDevice(ec2s.DeviceName(c.state(), a), m.DeviceName) &&
@@ -209,10 +209,12 @@ func (a *instanceAttributes) changeMappings(c *call, ins *instances.Instance) er
 		if i < 0 {
 			return refuse("InvalidInstanceAttributeValue", "No such volume is currently mapped at %s", m.DeviceName)
 		}
-		if named[i] {
-			return combination("The device %s is named twice.", m.DeviceName)
+		if value := m.Ebs.DeleteOnTermination; value != nil {
+			if earlier, ok := wanted[i]; ok && earlier != *value {
+				return combination("The device %s is given two values of DeleteOnTermination.", m.DeviceName)
+			}
+			wanted[i] = *value
 		}
-		named[i] = true
 		id := string(attached[i].VolumeID)
 		if err := c.Compute.UpdateAttachment(c.ctx, c.caller, ins.ID, id, compute.AttachmentChange{VolumeID: id,
 			DeleteOnTermination: m.Ebs.DeleteOnTermination}); err != nil {

@@ -77,7 +77,7 @@ func modifyMetadataOptions(c *call, in *modifyMetadataInput) (out metadataOption
 }
 
 func init() {
-	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions).needsChange().
+	write("ModifyInstanceMetadataOptions", compute.RuleUpdate, modifyMetadataOptions).
 		on(structs.KindConflict, "IncorrectInstanceState").
 		differs("The IPv6 address of the service is `fe80::a9fe:a9fe`. Instances from the Compute API begin with " +
 			"`HttpProtocolIpv6` enabled.")

@@ -129,7 +129,7 @@ func describeInterfaceAttribute(c *call, in *struct {
 }
 
 func init() {
-	write("ModifyNetworkInterfaceAttribute", network.Rule("update_port"), modifyInterface).needsChange()
+	write("ModifyNetworkInterfaceAttribute", network.Rule("update_port"), modifyInterface)
 	write("ResetNetworkInterfaceAttribute", network.Rule("update_port"), resetInterface)
 	read("DescribeNetworkInterfaceAttribute", network.Rule("get_port"), describeInterfaceAttribute)
 }

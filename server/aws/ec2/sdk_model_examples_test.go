@@ -146,7 +146,9 @@ var furtherParameters = map[string]string{
 }
 
 // completeRequests are also valid without their furtherParameters.
-var completeRequests = []string{"CreateImage", "CreateKeyPair", "CreateLaunchTemplate"}
+var completeRequests = []string{"CreateImage", "CreateKeyPair", "CreateLaunchTemplate",
+	"ModifyInstanceMetadataOptions", "ModifyNetworkInterfaceAttribute", "ModifySubnetAttribute", "ModifyVolume",
+	"ModifyVpcAttribute"}
 
 // examples is a cloud that makes each example resource at its first use.
 type examples struct {

@@ -3,6 +3,7 @@ package ec2
 import (
 	"cmp"
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
@@ -367,12 +368,12 @@ func modifyRules(c *call, in *struct {
 	if err != nil {
 		return done{}, err
 	}
-	named := map[string]bool{}
+	wanted := map[string]any{}
 	for _, change := range in.SecurityGroupRule {
-		if named[change.SecurityGroupRuleID] {
-			return done{}, combination("The rule %s is named twice.", change.SecurityGroupRuleID)
+		if earlier, ok := wanted[change.SecurityGroupRuleID]; ok && !reflect.DeepEqual(earlier, change.Rule) {
+			return done{}, combination("The rule %s is given two different changes.", change.SecurityGroupRuleID)
 		}
-		named[change.SecurityGroupRuleID] = true
+		wanted[change.SecurityGroupRuleID] = change.Rule
 		old, err := ruleIn(c, group, change.SecurityGroupRuleID)
 		if err != nil {
 			return done{}, err

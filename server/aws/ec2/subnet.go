@@ -262,7 +262,7 @@ func init() {
 	write("DeleteSubnet", network.Rule("delete_subnet"), deleteSubnet)
 	read("DescribeSubnets", network.Rule("get_subnet"), describeSubnets).differs("Lists the IPv4 subnets of the " +
 		"project's routers. One that the Network API has made is shown in the first zone, and serves all.")
-	write("ModifySubnetAttribute", network.Rule("update_subnet"), modifySubnetAttribute).needsChange()
+	write("ModifySubnetAttribute", network.Rule("update_subnet"), modifySubnetAttribute)
 	write("AssociateSubnetCidrBlock", network.Rule("add_router_interface"), associateSubnetBlock).
 		on(structs.KindQuota, "SubnetLimitExceeded")
 	write("DisassociateSubnetCidrBlock", network.Rule("delete_subnet"), disassociateSubnetBlock)

@@ -114,7 +114,6 @@ func describeModifications(c *call, in *struct {
 }
 
 func init() {
-	write("ModifyVolume", volume.RuleUpdate, modifyVolume).needsChange().
-		on(structs.KindQuota, "VolumeLimitExceeded")
+	write("ModifyVolume", volume.RuleUpdate, modifyVolume).on(structs.KindQuota, "VolumeLimitExceeded")
 	read("DescribeVolumesModifications", volume.RuleList, describeModifications)
 }

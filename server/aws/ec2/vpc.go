@@ -326,7 +326,7 @@ func init() {
 	read("DescribeVpcs", get, describeVPCs).differs("Every router is a VPC. A list can make the " +
 		"[default VPC](../aws.md#the-default-vpc).")
 	read("DescribeVpcAttribute", get, describeVPCAttribute)
-	write("ModifyVpcAttribute", update, modifyVPCAttribute).needsChange().
+	write("ModifyVpcAttribute", update, modifyVPCAttribute).
 		differs("With `EnableDnsHostnames`, the public DNS name of an instance is its address.")
 	write("AssociateVpcCidrBlock", update, associateVPCBlock).differs(local)
 	write("DisassociateVpcCidrBlock", update, disassociateVPCBlock)

@@ -65,10 +65,11 @@ type NewBucket struct {
 	Tags      []objects.Pair
 	Grants    []objects.Grant
 	Ownership objects.Ownership
+	AnyGrants bool // the request names no ACL, so it accepts that of an existing bucket
 }
 
 // CreateBucket makes a bucket in the caller's project. It changes nothing if the project has one of that name,
-// and is KindConflict if that one lacks a setting of the request, or has further grants.
+// and is KindConflict if that one lacks a setting of the request, or has more grants than it accepts.
 func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string, p NewBucket) error {
 	if err := c.Authorize(RuleManage, c.Own()); err != nil {
 		return err
@@ -93,7 +94,7 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 	if err != nil || stored == nil || stored.ID == b.ID {
 		return err
 	}
-	sameGrants := hasAll(stored.Grants, b.Grants) && hasAll(b.Grants, stored.Grants)
+	sameGrants := p.AnyGrants || (hasAll(stored.Grants, b.Grants) && hasAll(b.Grants, stored.Grants))
 	sameOwnership := p.Ownership == "" || p.Ownership == cmp.Or(stored.Ownership, objects.ObjectWriter)
 	if !sameGrants || !sameOwnership || !hasAll(stored.Tags, b.Tags) {
 		return objects.Refuse(structs.KindConflict, "BucketAlreadyOwnedByYou",

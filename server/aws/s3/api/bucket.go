@@ -82,14 +82,14 @@ func createBucket(c *call) (any, error) {
 	if err := c.Authorize(s3.RuleManage, c.Caller.Own()); err != nil {
 		return nil, err
 	}
-	grants, _, grantErr := c.grantsInHeaders()
+	grants, hasACL, grantErr := c.grantsInHeaders()
 	if _, err := c.readXML(&in, maxSettings); err != nil || grantErr != nil {
 		return nil, cmp.Or(grantErr, err)
 	}
 	c.describeBucket()
 	c.Writer.Header().Set("Location", "/"+c.Bucket)
 	return http.StatusOK, c.s3.CreateBucket(c.Context(), c.Caller, c.Bucket,
-		s3.NewBucket{Tags: in.Tags.pairs(), Grants: grants, Ownership: c.ownership()})
+		s3.NewBucket{Tags: in.Tags.pairs(), Grants: grants, AnyGrants: !hasACL, Ownership: c.ownership()})
 }
 
 func getLocation(c *call) (any, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
@@ -144,11 +145,19 @@ func (c *call) checkWrite(a *action) error {
 		}
 	}
 	switch part := c.Header.Get("Content-Range"); {
-	case part != "" && !c.query.Has("uploadId") &&
-		part != fmt.Sprintf("bytes 0-%d/%d", c.ContentLength-1, c.ContentLength):
+	case part != "" && !c.query.Has("uploadId") && !c.isWhole(part):
 		return invalid("InvalidRequest", "A write replaces the whole object, and cannot have a Content-Range.")
 	case c.header[copySource] != nil && c.ContentLength > 0 && c.header.Get(decodedLength) != "0":
 		return invalid("InvalidRequest", "A request cannot have both a source to copy and a body.")
 	}
 	return nil
+}
+
+// isWhole reports whether a Content-Range says that the body has all data of the object.
+func (c *call) isWhole(part string) bool {
+	size := c.ContentLength
+	if strings.HasPrefix(c.header.Get(contentHash), "STREAMING-") {
+		size, _ = strconv.ParseInt(c.header.Get(decodedLength), 10, 64) // unchunk refuses an invalid one
+	}
+	return part == fmt.Sprintf("bytes 0-%d/%d", size-1, size) || (size == 0 && part == "bytes */0")
 }

@@ -264,7 +264,7 @@ func (c *call) formTarget() (t s3.Target, err error) {
 		}
 	}
 	if text := c.header.Get("Tagging"); text != "" {
-		in := tagging{TagSet: &tagSet{}}
+		var in tagging
 		if err := parseXML([]byte(text), &in); err != nil {
 			return t, err
 		}

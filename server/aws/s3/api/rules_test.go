@@ -228,7 +228,6 @@ func TestMalformedRequestsOfEachAction(t *testing.T) {
 		{"KeyTooLongError", "GET /box/" + strings.Repeat("k", 1025), ""},
 		{"BadRequest", "OPTIONS /box/k", ""},
 		{"BadRequest", "OPTIONS /box/k", "", "Origin", "https://example.org"},
-		{"MalformedXML", "PUT /box?tagging", "<T/>"},
 		{"MalformedXML", "PUT /box?encryption", "<E><Rule/></E>"},
 		{"NotImplemented", "PUT /box?encryption", encryptionOf("aws:kms")},
 		{"NotImplemented", "PUT /box?versioning", nested("Enabled", "V", "MfaDelete")},
@@ -336,4 +335,23 @@ func TestHarmlessCopyOntoItself(t *testing.T) {
 	require.Equal(t, "data", c.ok(anonymous, "GET /box/k", "").body)
 	c.ok(c.owner, "PUT /box/k", "", copySource, "box/k", "X-Amz-Acl", "private")
 	c.refused("AccessDenied", anonymous, "GET /box/k", "")
+}
+
+func TestHarmlessRequestsOfReleasesSucceed(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /box?acl", "", "X-Amz-Acl", "public-read")
+	c.ok(c.owner, "PUT /box", "")
+	c.ok(anonymous, "GET /box", "")
+
+	c.ok(c.owner, "PUT /box/k", "", "Content-Range", "bytes */0")
+	c.ok(c.owner, "PUT /box/k", "data", "Content-Range", "bytes 0-3/4")
+	const chunks = "4\r\ndata\r\n0\r\nx-amz-checksum-crc32:rfPzYw==\r\n\r\n"
+	c.ok(c.owner, "PUT /box/k", chunks, "Content-Range", "bytes 0-3/4",
+		contentHash, unsignedChunks, decodedLength, "4", "X-Amz-Trailer", "x-amz-checksum-crc32")
+
+	for _, path := range []string{"/box?tagging", "/box/k?tagging"} {
+		c.ok(c.owner, "PUT "+path, nested("a", "T", "TagSet", "Tag", "Key"))
+		c.ok(c.owner, "PUT "+path, "<Tagging/>")
+		require.Empty(t, c.do(c.owner, "GET "+path, "").all("Key"))
+	}
 }

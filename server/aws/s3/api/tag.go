@@ -40,19 +40,7 @@ type tagSet struct {
 
 type tagging struct {
 	strict
-	TagSet *tagSet
-}
-
-// readTags returns those of the body. One without a TagSet is refused, because it would remove all tags.
-func (c *call) readTags(a s3.Access) ([]objects.Pair, error) {
-	var in tagging
-	if err := c.decodeFor(a, &in, maxSettings); err != nil {
-		return nil, err
-	}
-	if in.TagSet == nil {
-		return nil, malformedXML("The document needs a TagSet.")
-	}
-	return in.TagSet.pairs(), nil
+	TagSet tagSet
 }
 
 func (s tagSet) pairs() (pairs []objects.Pair) {
@@ -86,15 +74,15 @@ func getBucketTags(c *call) (any, error) {
 	if len(b.Tags) == 0 {
 		return nil, unconfigured("NoSuchTagSet")
 	}
-	return root{"Tagging", tagging{TagSet: new(viewTags(b.Tags))}}, nil
+	return root{"Tagging", tagging{TagSet: viewTags(b.Tags)}}, nil
 }
 
 func putBucketTags(c *call) (any, error) {
-	tags, err := c.readTags(s3.Manage)
-	if err != nil {
+	var in tagging
+	if err := c.decodeFor(s3.Manage, &in, maxSettings); err != nil {
 		return nil, err
 	}
-	return c.changeTags(func(objects.Pair) bool { return true }, tags)
+	return c.changeTags(func(objects.Pair) bool { return true }, in.TagSet.pairs())
 }
 
 func getObjectTags(c *call) (any, error) {
@@ -103,15 +91,15 @@ func getObjectTags(c *call) (any, error) {
 		return nil, err
 	}
 	c.setVersion(o.Version())
-	return root{"Tagging", tagging{TagSet: new(viewTags(o.Tags))}}, nil
+	return root{"Tagging", tagging{TagSet: viewTags(o.Tags)}}, nil
 }
 
 func putObjectTags(c *call) (any, error) {
-	tags, err := c.readTags(s3.Label)
-	if err != nil {
+	var in tagging
+	if err := c.decodeFor(s3.Label, &in, maxSettings); err != nil {
 		return nil, err
 	}
-	return http.StatusOK, c.setObjectTags(tags)
+	return http.StatusOK, c.setObjectTags(in.TagSet.pairs())
 }
 
 func (c *call) setObjectTags(tags []objects.Pair) error {

@@ -37,7 +37,7 @@ func ValidVersion(id string) bool {
 // VersionOf returns the id by which requests name a version. It is "" in a bucket without Versioning.
 func (b *Bucket) VersionOf(o *Object) string {
 	if b.Versioning == "" {
-		return ""
+		return o.VersionID // set if b was read before Versioning was enabled
 	}
 	return cmp.Or(o.VersionID, NullVersion)
 }

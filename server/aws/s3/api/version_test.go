@@ -254,3 +254,12 @@ func TestExpiryOfVersions(t *testing.T) {
 	require.Empty(t, left(0))
 	c.awaitFiles(4)
 }
+
+func TestUploadThatBeganBeforeVersioningNamesItsVersion(t *testing.T) {
+	c := newCloud(t)
+	c.ok(c.owner, "PUT /box/k", "old")
+	finish := c.held(c.request(c.owner, "PUT /box/k", "new"))
+	c.setVersioning("Enabled")
+	id := finish().Get(versionHeader)
+	require.Equal(t, []string{id, "null"}, c.ok(c.owner, "GET /box?versions", "").all("VersionId"))
+}

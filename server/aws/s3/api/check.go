@@ -44,7 +44,7 @@ func (c choice) spell(text string) string {
 // headerChoices are checked for every action, in any letter case. An empty header asks for nothing.
 var headerChoices = map[string]choice{
 	encryptionHeader:                         ciphers,
-	encryptionHeader + "-Bucket-Key-Enabled": choiceOf("false", "true"),
+	encryptionHeader + "-Bucket-Key-Enabled": choiceOf("false true", ""), // affects only keys of KMS
 	encryptionHeader + "-Customer-Algorithm": choiceOf("", aes256),
 	ownershipHeader:                          ownerships,
 	"X-Amz-Bucket-Object-Lock-Enabled":       choiceOf("false", "true"),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 )
 
@@ -94,4 +95,20 @@ func TestRunningUploadIsEncrypted(t *testing.T) {
 	_, plainFiles := c.disk()
 	require.Zero(t, plainFiles)
 	require.Equal(t, aes256, finish().Get(encryptionHeader))
+}
+
+func TestBucketKeyHasNoEffectOnAES256(t *testing.T) {
+	c := newCloud(t)
+	r := c.ok(c.owner, "PUT /box/k", "x", encryptionHeader, aes256, encryptionHeader+"-Bucket-Key-Enabled", "true")
+	require.Equal(t, aes256, r.Get(encryptionHeader))
+}
+
+// A form announces only an upper bound of its size.
+func TestEncryptedFormsOfWholePackages(t *testing.T) {
+	c := newCloud(t)
+	for _, packages := range []int{0, 1, 4, 8} {
+		data := strings.Repeat("x", packages*objects.PackageSize)
+		require.Equal(t, aes256, c.send(c.form(data, "key", "k", encryptionHeader, aes256)).Get(encryptionHeader))
+		require.True(t, data == c.ok(c.owner, "GET /box/k", "").body)
+	}
 }

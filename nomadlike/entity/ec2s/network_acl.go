@@ -3,6 +3,7 @@ package ec2s
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -25,6 +26,7 @@ type ACLEntry struct {
 
 // ACLRequest removes the entry with the number and direction of Entry, adds Entry, or does both. In any case the
 // ACL has a record afterwards. A missing entry is KindNotFound, and a number that is taken KindConflict.
+// A restriction that the router cannot enforce is KindNotSupported.
 type ACLRequest struct {
 	VPCID  structs.RouterID `codec:"vpc"`
 	Entry  ACLEntry         `codec:"e"`
@@ -38,7 +40,10 @@ const maxACLEntries = 80
 
 var aclTable = newSideTable("ec2_network_acls", "routers", func(a *ACL) string { return string(a.ID) })
 
-func init() { Taggable("ec2_network_acls") }
+func init() {
+	Taggable("ec2_network_acls")
+	networks.OnInterfaceAdd(checkNewInterface)
+}
 
 // ACLEntries returns a copy of the entries of a VPC's network ACL.
 func ACLEntries(r state.Reader, v *VPC) []ACLEntry {
@@ -73,6 +78,49 @@ func closedVersions(r state.Reader, vpc structs.RouterID) []int {
 	return closed
 }
 
+// checkClosable refuses to close IP versions on the networks of some interfaces of a VPC if packets would still pass:
+// by another router, or on a host that ignores blackholes.
+func checkClosable(r state.Reader, vpc structs.RouterID, versions []int, interfaces ...*networks.Port) error {
+	affected := false
+	for _, own := range interfaces {
+		kind := networks.GetNetwork(r, own.NetworkID).Type
+		physical := kind == networks.TypeFlat || kind == networks.TypeVLAN
+		for p := range networks.NetworkInterfaces(r, own.NetworkID) {
+			for _, ip := range p.FixedIPs {
+				s := networks.GetSubnet(r, ip.SubnetID)
+				if !slices.Contains(versions, s.IPVersion()) {
+					continue
+				}
+				if p.DeviceID != string(vpc) || (physical && s.Gateway.IsValid() && s.Gateway != ip.Address) {
+					return structs.Errorf(structs.KindNotSupported, "The subnet %s cannot have both a second router "+
+						"and a network ACL that denies IPv%d.", s.CIDR, s.IPVersion())
+				}
+				affected = true
+			}
+		}
+	}
+	if !affected {
+		return nil
+	}
+	return checkHosts(r, vpc, fsm.FormatOwners, "network ACLs")
+}
+
+// checkNewInterface keeps the network ACLs of all routers on the interface's network enforceable. It refuses nothing
+// before fsm.FormatVersions, because no ACL has a record then.
+func checkNewInterface(r state.Reader, added *networks.Port) error {
+	for p := range networks.NetworkInterfaces(r, added.NetworkID) {
+		vpc := structs.RouterID(p.DeviceID)
+		closed := closedVersions(r, vpc)
+		if len(closed) == 0 {
+			continue
+		}
+		if err := checkClosable(r, vpc, closed, p); err != nil {
+			return networks.Errorf(networks.ReasonBadRequest, "Bad router request: %s", err)
+		}
+	}
+	return nil
+}
+
 // ACLChange changes a network ACL, and has the router drop what it denies.
 var ACLChange = fsm.RegisterOnce(536, "ec2-network-acl", func(tx *state.Txn, r *ACLRequest) (fsm.None, error) {
 	v, err := adopt(tx, r.VPCID)
@@ -89,11 +137,11 @@ var ACLChange = fsm.RegisterOnce(536, "ec2-network-acl", func(tx *state.Txn, r *
 	if err != nil {
 		return fsm.None{}, err
 	}
+	before := closedVersions(tx, v.ID)
 	aclTable.Put(tx, &ACL{ID: v.ID, Edited: true, Entries: entries})
-	if r.Remove {
-		if err := checkHosts(tx, v.ID, fsm.FormatOwners, "network ACLs"); err != nil {
-			return fsm.None{}, err
-		}
+	closing := slices.DeleteFunc(closedVersions(tx, v.ID), func(ip int) bool { return slices.Contains(before, ip) })
+	if err := checkClosable(tx, v.ID, closing, networks.RouterInterfaces(tx, v.ID)...); err != nil {
+		return fsm.None{}, err
 	}
 	return fsm.None{}, applyTables(tx, v.ID, r.Now)
 }).Since(fsm.FormatVersions)

@@ -93,7 +93,7 @@ func RouterNeed(r state.Reader, p *Port) string {
 	if p.ID != "" && forwardingTable.First(r, "port", string(p.ID)) != nil {
 		return "port forwardings"
 	}
-	for router := range portTable.Scan(r, "router", string(p.NetworkID), OwnerRouterInterface) {
+	for router := range NetworkInterfaces(r, p.NetworkID) {
 		for _, ip := range router.FixedIPs {
 			if s := GetSubnet(r, ip.SubnetID); s != nil && s.Gateway == ip.Address {
 				return "networks whose gateway is a router of this cloud"

@@ -149,7 +149,7 @@ func floats(egress []HostEgress, a netip.Addr) bool {
 // NeedsEgress reports whether a network has settings that hosts before fsm.FormatAWS would ignore: a router with
 // Egress, or a subnet with DHCPOptions.
 func NeedsEgress(r state.Reader, id structs.NetworkID) bool {
-	for p := range portTable.Scan(r, "router", string(id), OwnerRouterInterface) {
+	for p := range NetworkInterfaces(r, id) {
 		if v := routerOf(r, p); v != nil && len(v.Egress) > 0 {
 			return true
 		}
@@ -164,7 +164,7 @@ func NeedsEgress(r state.Reader, id structs.NetworkID) bool {
 
 // HasBlackhole reports whether a router drops packets of a network that hosts before fsm.FormatOwners would pass on.
 func HasBlackhole(r state.Reader, id structs.NetworkID) bool {
-	for p := range portTable.Scan(r, "router", string(id), OwnerRouterInterface) {
+	for p := range NetworkInterfaces(r, id) {
 		v := routerOf(r, p)
 		if v != nil && slices.ContainsFunc(v.Blackholes(r), func(b Blackhole) bool { return b.PortID == p.ID }) {
 			return true

@@ -248,7 +248,7 @@ func networkSettings(r state.Reader, id structs.NetworkID) (h *HostNetwork, rout
 	if p := GetPort(r, ServicePortID(id)); p != nil && p.NetworkID == id && p.isServicePort() {
 		h.ServiceMAC, h.ServiceIPs = p.MAC, p.FixedIPs
 	}
-	for p := range portTable.Scan(r, "router", string(id), OwnerRouterInterface) {
+	for p := range NetworkInterfaces(r, id) {
 		routers = append(routers, structs.RouterID(p.DeviceID))
 	}
 	return h, routers

@@ -115,6 +115,11 @@ func RouterInterfaces(r state.Reader, id structs.RouterID) []*Port {
 	})
 }
 
+// NetworkInterfaces iterates over the interfaces that routers have on a network.
+func NetworkInterfaces(r state.Reader, id structs.NetworkID) iter.Seq[*Port] {
+	return portTable.Scan(r, "router", string(id), OwnerRouterInterface)
+}
+
 // GatewayPort returns the port of a router on its external network, or nil.
 func GatewayPort(r state.Reader, id structs.RouterID) *Port {
 	for _, p := range DevicePorts(r, string(id)) {
@@ -343,6 +348,14 @@ func deleteRouter(tx *state.Txn, v *Router) {
 	addUsage(tx, v.ProjectID, QuotaRouter, -1)
 }
 
+var interfaceChecks []func(state.Reader, *Port) error
+
+// OnInterfaceAdd registers a function that can refuse a router's new interface, which the state has
+// already. Call it from init.
+func OnInterfaceAdd(check func(state.Reader, *Port) error) {
+	interfaceChecks = append(interfaceChecks, check)
+}
+
 // RouterInterfaceAdd connects a router to a subnet, and returns the port.
 var RouterInterfaceAdd = fsm.RegisterOnce(139, "router-interface-add",
 	func(tx *state.Txn, r *RouterInterfaceRequest) (*Port, error) {
@@ -357,6 +370,11 @@ var RouterInterfaceAdd = fsm.RegisterOnce(139, "router-interface-add",
 		p, err := add(tx, v, r)
 		if err != nil {
 			return nil, err
+		}
+		for _, check := range interfaceChecks {
+			if err := check(tx, p); err != nil {
+				return nil, err
+			}
 		}
 		touchRouter(tx, v, r.Now)
 		return p, nil

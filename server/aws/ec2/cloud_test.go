@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/netip"
@@ -15,9 +16,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -34,6 +38,17 @@ type cloud struct {
 	t             *testing.T
 	o             Options
 	admin, member awstest.User // of different projects
+}
+
+// fitting is a core that holds commands to the cluster's log format, as a leader does.
+type fitting struct{ *coretest.Core }
+
+func (c fitting) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64, any, error) {
+	body, err := fsm.Fit(settings.GetClusterSettings(c.Stale()).Format, typ, body)
+	if err != nil {
+		return 0, nil, err
+	}
+	return c.Core.Propose(ctx, typ, body)
 }
 
 func newCloud(t *testing.T, options ...func(*httpapi.Options)) *cloud {
@@ -55,8 +70,8 @@ func newCloud(t *testing.T, options ...func(*httpapi.Options)) *cloud {
 	require.NoError(t, err)
 	images, nets := image.New(c.Core, image.Options{}), network.New(c.Core, network.Options{})
 	storage := volume.New(c.Core, volume.Options{Images: compute.ClusterImages(images)})
-	c.o = Options{Enabled: true, Region: "us-east-1", Verifier: c.Verifier, Core: c.Core, Image: images, Network: nets,
-		Volume: storage, Objects: s3.New(c.Core, store, s3.Options{
+	c.o = Options{Enabled: true, Region: "us-east-1", Verifier: c.Verifier, Core: fitting{c.Core}, Image: images,
+		Network: nets, Volume: storage, Objects: s3.New(c.Core, store, s3.Options{
 			Limits: objects.Limits{ClusterObjects: -1, Buckets: -1, Objects: -1, Bytes: -1}}),
 		Compute: compute.New(c.Core, compute.Options{Images: compute.ClusterImages(images), Tokens: c.Auth},
 			compute.ClusterNetworks(c.Core, nets, compute.ClusterVolumes(c.Core, storage, compute.Services{})))}

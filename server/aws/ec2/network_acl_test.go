@@ -7,7 +7,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // dropped returns the destinations of the blackholes that hosts get for a VPC.
@@ -78,4 +81,90 @@ func TestACLOfTheNetworkAPIsRouter(t *testing.T) {
 	require.NoError(t, c.o.Network.Routers.Delete(t.Context(), c.member.Caller, router.ID, nil))
 	require.Empty(t, rows[ec2s.ACL](c, "ec2_network_acls"))
 	require.Empty(t, rows[ec2s.Tags](c, "ec2_tags"))
+}
+
+// inboundEntry names the default entry for incoming IPv4 in the ACL of a router.
+func inboundEntry(router structs.RouterID, more ...string) []string {
+	return append(more, "NetworkAclId", shortID("acl", router), "RuleNumber", "100", "Egress", "false")
+}
+
+func allowInbound(router structs.RouterID) []string {
+	return inboundEntry(router, "Protocol", "-1", "RuleAction", "allow", "CidrBlock", "0.0.0.0/0")
+}
+
+// connectByPort gives a router an interface that does not have the gateway's address.
+func (c networked) connectByPort(router structs.RouterID, n structs.NetworkID) error {
+	p := neutron(c, c.member, c.o.Network.Ports,
+		networks.PortSpec{Port: networks.Port{NetworkID: n}, AutoAddresses: true})
+	_, err := c.o.Network.AddInterface(c.t.Context(), c.member.Caller, router, "", p.ID)
+	return err
+}
+
+func TestClosedSubnetHasNoSecondRouter(t *testing.T) {
+	c := newNetworked(t)
+	first := neutron(c, c.member, c.o.Network.Routers,
+		networks.RouterSpec{Router: networks.Router{ExternalID: c.external}}).ID
+	second := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{}).ID
+	closed, open := c.neutronSubnet(first, "10.0.1.0/24"), c.neutronSubnet(second, "10.0.2.0/24")
+	c.do("DeleteNetworkAclEntry", inboundEntry(first)...)
+	require.ErrorContains(t, c.connectByPort(second, closed.NetworkID), "second router")
+	require.ErrorContains(t, c.connectByPort(first, open.NetworkID), "second router")
+	require.Len(t, networks.RouterInterfaces(c.Core.Stale(), second), 1)
+
+	// IPv6 stays closed, but these networks have none.
+	c.do("CreateNetworkAclEntry", allowInbound(first)...)
+	require.Empty(t, c.hostRouter(shortID("vpc", first), true).Egress, "the router has its NAT again")
+	require.NoError(t, c.connectByPort(second, closed.NetworkID))
+	c.do("ReplaceNetworkAclEntry", allowInbound(first)...)
+	c.no("UnsupportedOperation", "DeleteNetworkAclEntry", inboundEntry(first)...)
+	c.no("UnsupportedOperation", "DeleteNetworkAclEntry", inboundEntry(second)...)
+
+	six := neutron(c, c.member, c.o.Network.Subnets, subnetSpec(closed.NetworkID, "fd00::/64"))
+	_, err := c.o.Network.AddInterface(t.Context(), c.member.Caller, second, six.ID, "")
+	require.ErrorContains(t, err, "denies IPv6")
+}
+
+func TestACLCannotCloseAPhysicalGateway(t *testing.T) {
+	c := newNetworked(t)
+	n := neutron(c, c.admin, c.o.Network.Networks, networks.Network{Type: networks.TypeFlat, PhysicalNetwork: "lan",
+		Resource: networks.Resource{ProjectID: c.member.Project}})
+	neutron(c, c.member, c.o.Network.Subnets, subnetSpec(n.ID, "10.0.1.0/24"))
+	router := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{}).ID
+	require.NoError(t, c.connectByPort(router, n.ID))
+	c.no("UnsupportedOperation", "DeleteNetworkAclEntry", inboundEntry(router)...)
+}
+
+func TestClosedVPCTakesNoSubnetOfAnOlderHost(t *testing.T) {
+	c := newNetworked(t)
+	router := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{}).ID
+	s := c.neutronSubnet(router, "10.0.1.0/24")
+	c.running("SubnetId", subnets.id(s))
+	_, err := c.o.Network.RemoveInterface(t.Context(), c.member.Caller, router, s.ID, "")
+	require.NoError(t, err)
+	c.setHostFormat(fsm.FormatOwners - 1)
+	c.do("DeleteNetworkAclEntry", inboundEntry(router)...)
+	require.ErrorContains(t, c.connectByPort(router, s.NetworkID), "too old")
+}
+
+func TestACLsAndMonitoringNeedTheirFormat(t *testing.T) {
+	c := newNetworked(t)
+	c.Core.Write(func(tx *state.Txn) {
+		older := *settings.GetClusterSettings(tx)
+		older.Format = fsm.FormatVersions - 1
+		settings.PutClusterSettings(tx, &older)
+	})
+	s := c.newStack()
+	router := entity(c, vpcs, s.vpc).ID
+	for action, pairs := range map[string][]string{
+		"CreateNetworkAclEntry": {"NetworkAclId", shortID("acl", router), "RuleNumber", "7", "Egress", "true",
+			"Protocol", "-1", "RuleAction", "allow", "CidrBlock", "0.0.0.0/0"},
+		"ReplaceNetworkAclEntry": allowInbound(router),
+		"DeleteNetworkAclEntry":  inboundEntry(router),
+		"CreateTags":             {"ResourceId.1", shortID("acl", router), "Tag.1.Key", "k"},
+		"MonitorInstances":       {"InstanceId.1", c.running("SubnetId", s.public)},
+		"RunInstances":           c.runPairs("SubnetId", s.public, "Monitoring.Enabled", "true"),
+	} {
+		require.Contains(t, c.refused("UnsupportedOperation", c.member, action, pairs...).body, "log format", action)
+	}
+	require.Equal(t, []string{"allow", "deny", "allow", "deny"}, c.do("DescribeNetworkAcls").all("ruleAction"))
 }

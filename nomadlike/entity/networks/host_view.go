@@ -441,8 +441,10 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 		h.Egress = nil
 		return h // without its gateway, rather than with open subnets
 	}
+	// A gateway without an address is on no host, which would neither translate nor filter its packets.
+	addressed := len(gateway.FixedIPs) > 0
 	h.External = &RouterExternal{NetworkID: v.ExternalID, PortID: gateway.ID, MAC: gateway.MAC,
-		Addresses: b.prefixes(gateway), SNAT: !v.NoSNAT, Here: v.GatewayHostID == b.host,
+		Addresses: b.prefixes(gateway), SNAT: !v.NoSNAT, Here: addressed && v.GatewayHostID == b.host,
 		Reachable: b.reachable(v.ExternalID), Routed: routedSubnets(b.r, v), Limits: qosLimits(b.r, v.QoSPolicyID)}
 	for s := range NetworkSubnets(b.r, v.ExternalID) {
 		if s.Gateway.IsValid() {
@@ -451,7 +453,7 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	}
 	if h.External.Here {
 		h.External.Generation = max(v.ModifyIndex, gateway.ModifyIndex)
-	} else if a := GetAgent(b.r, v.GatewayHostID); a != nil {
+	} else if a := GetAgent(b.r, v.GatewayHostID); a != nil && addressed {
 		h.External.Tunnel = a.Tunnel
 	}
 	for f := range routerFloatingIPs(b.r, v.ID) {

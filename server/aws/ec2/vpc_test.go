@@ -464,3 +464,17 @@ func TestSubnetOnARouterOfAnotherProject(t *testing.T) {
 	require.Empty(t, c.do("DescribeNetworkAcls").all("subnetId"))
 	require.Empty(t, c.ok(other, "DescribeSubnets").all("vpcId"))
 }
+
+func TestGatewayWithoutAnAddressIsOnNoHost(t *testing.T) {
+	c := newNetworked(t)
+	bare := neutron(c, c.admin, c.o.Network.Networks, networks.Network{External: true}).ID
+	router := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{Router: networks.Router{ExternalID: bare}})
+	c.neutronSubnet(router.ID, "10.0.0.0/24")
+	neutron(c, c.admin, c.o.Network.Subnets, subnetSpec(bare, "10.0.0.0/16")) // it overlaps, and so gives no address
+	gateway := c.hostRouter(vpcs.id(router), true).External
+	require.False(t, gateway.Here)
+	require.Zero(t, gateway.Tunnel)
+
+	neutron(c, c.admin, c.o.Network.Subnets, subnetSpec(bare, "203.0.113.0/24"))
+	require.True(t, c.hostRouter(vpcs.id(router), true).External.Here)
+}

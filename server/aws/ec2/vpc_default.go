@@ -107,10 +107,10 @@ func (l listing) asksForDefault() bool {
 	})
 }
 
-// hasNetworks reports whether the project has a router, a subnet, or a network that an administrator shares. With a
-// further network, its requests to Compute that name none would become ambiguous, or get that one.
+// hasNetworks reports whether the project has a router, a network of its own, or one that an administrator shares.
+// With a further network, its requests to Compute that name none would become ambiguous, or get that one.
 func hasNetworks(c *call) bool {
-	for range subnets.all(c) {
+	for range networks.ProjectNetworks(c.state(), c.project) {
 		return true
 	}
 	for n := range networks.NetworkSharing.To(c.state(), c.project) {

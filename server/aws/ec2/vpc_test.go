@@ -251,6 +251,13 @@ func TestNewProjectsListTheDefaultVPC(t *testing.T) {
 	own := c.do("CreateVpc", "CidrBlock", "10.0.0.0/16").all("vpcId")
 	require.Equal(t, own, c.do("DescribeVpcs").all("vpcId"))
 
+	owner, guest := c.User("member", ""), c.User("member", "")
+	n := neutron(c, owner, c.o.Network.Networks, networks.Network{})
+	require.Empty(t, c.ok(owner, "DescribeVpcs").all("vpcId"), "a network counts before it has a subnet")
+	neutron(c, owner, c.o.Network.Shares,
+		networks.Share{Type: "network", ObjectID: string(n.ID), Action: networks.AccessShared, Target: guest.Project})
+	require.NotEmpty(t, c.ok(guest, "DescribeVpcs").all("vpcId"), "a member's share does not count")
+
 	neutron(c, c.User("admin", ""), c.o.Network.Networks, networks.Network{Shared: true})
 	require.Empty(t, c.ok(c.User("member", ""), "DescribeVpcs").all("vpcId"), "its instances use the shared network")
 }

@@ -49,8 +49,9 @@ func (s *Service) checkRouter(rd state.Reader, caller policy.Caller, old *networ
 		}
 		spec.Entitled = networks.ExternalFor(rd, networks.GetNetwork(rd, v.ExternalID), v.ProjectID)
 	}
-	if p := networks.GatewayPort(rd, v.ID); old != nil && p != nil && namesTheSame(spec.External, p.FixedIPs) {
-		spec.SetExternal = false
+	if p := networks.GatewayPort(rd, v.ID); old != nil && p != nil {
+		spec.SetExternal = spec.SetExternal && !namesTheSame(spec.External, p.FixedIPs)
+		spec.External = KeepOrder(p.FixedIPs, spec.External)
 	}
 	if err := checkGatewayAddresses(rd, spec); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/server/network"
 )
 
 type portAttribute = attribute[networks.Port, networks.PortSpec]
@@ -80,33 +81,14 @@ type fixedIP struct {
 // fixedIPsOf returns addresses in Neutron's order, which is that of their text.
 func fixedIPsOf(ips []networks.FixedIP) []fixedIP {
 	all := []fixedIP{}
-	for _, ip := range slices.SortedFunc(slices.Values(ips), byAddressText) {
+	for _, ip := range slices.SortedFunc(slices.Values(ips), network.ByAddressText) {
 		all = append(all, fixedIP(ip))
 	}
 	return all
 }
 
-func byAddressText(a, b networks.FixedIP) int {
-	return strings.Compare(a.Address.String(), b.Address.String())
-}
-
-// setFixedIPs leaves the addresses that a port keeps in their stored order, if they arrive sorted. Clients send back
-// that list, which must not change the first address: the guest gets that one by DHCP.
 func setFixedIPs(p *networks.PortSpec, wishes []networks.FixedIP) {
-	position := func(wish networks.FixedIP) int {
-		return slices.IndexFunc(p.Port.FixedIPs, func(ip networks.FixedIP) bool { return ip.Address == wish.Address })
-	}
-	kept := slices.DeleteFunc(slices.Clone(wishes), func(wish networks.FixedIP) bool { return position(wish) < 0 })
-	if slices.IsSortedFunc(kept, byAddressText) {
-		slices.SortFunc(kept, func(a, b networks.FixedIP) int { return position(a) - position(b) })
-	}
-	wishes = slices.Clone(wishes)
-	for i, wish := range wishes {
-		if position(wish) >= 0 {
-			wishes[i], kept = kept[0], kept[1:]
-		}
-	}
-	p.Port.FixedIPs = wishes
+	p.Port.FixedIPs = network.KeepOrder(p.Port.FixedIPs, wishes)
 }
 
 // fixedIPWish decodes the wish for an address: the address, the subnet, or both.

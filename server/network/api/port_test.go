@@ -235,3 +235,16 @@ func TestOrderOfFixedIPs(t *testing.T) {
 		require.Equal(t, order[0], networks.GetPort(c.core.Stale(), stored.ID).FixedIPs[0].Address.String())
 	}
 }
+
+func TestGatewayKeepsItsFirstAddress(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	const gateway = `{"router":{"external_gateway_info":{"network_id":"$ext","external_fixed_ips":[`
+	const nine, ten = `{"ip_address":"198.51.100.9"}`, `{"ip_address":"198.51.100.10"}`
+	ids := c.runCases(`
+		admin POST /routers ` + gateway + nine + `,` + ten + `]}}} -> 201 >r "198.51.100.9"}]
+		admin PUT /routers/$r ` + gateway + ten + `,` + nine + `,{"ip_address":"198.51.100.20"}]}}} -> 200`)
+	stored := networks.GatewayPort(c.core.Stale(), structs.RouterID(ids["r"]))
+	require.Len(t, stored.FixedIPs, 3)
+	require.Equal(t, "198.51.100.9", stored.FixedIPs[0].Address.String())
+}

@@ -55,6 +55,9 @@ func (s *Service) checkPortForwarding(rd state.Reader, caller policy.Caller, old
 	case networks.GetAgent(rd, p.Binding.HostID).OnlySwitches():
 		return invalid(networks.ReasonBadRequest, "Bad port_forwarding request: Port %s is on a virtual switch of "+
 			"its hypervisor, which does not serve port forwardings.", p.ID)
+	case p.Direct():
+		return invalid(networks.ReasonBadRequest, "Bad port_forwarding request: Port %s has the vnic_type direct, so "+
+			"no router of its host sees its packets.", p.ID)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ const (
 )
 
 // parameterImage returns the image of a parameter, or nil. Of several with the name it prefers the project's own,
-// and then the newest. Images that any member of another project can offer do not count.
+// then a public one, and then the newest. An accepted share comes last, because its owner can rename it at any time.
 func parameterImage(c *call, name string) *images.Image {
 	name, isDefault := strings.CutPrefix(name, amazonLinux)
 	architecture := "x86_64"
@@ -40,19 +40,21 @@ func parameterImage(c *call, name string) *images.Image {
 		return !new(describeImagesInput).lists(c, img) || img.Hidden || imageState(c, img) != "available"
 	})
 	slices.SortFunc(all, func(a, b *images.Image) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
-	var own, named, substitute *images.Image
+	var own, public, shared, substitute *images.Image
 	for _, img := range all {
 		switch {
 		case img.Name == name && img.ProjectID == c.project:
 			own = img
+		case img.Name == name && img.Visibility == "public":
+			public = img
 		case img.Name == name:
-			named = img
+			shared = img
 		case isDefault && img.Properties["os_type"] != "windows" && ec2s.Architecture(img.Properties) == architecture:
 			// The oldest, because Terraform replaces an instance when the value changes.
 			substitute = cmp.Or(substitute, img)
 		}
 	}
-	return cmp.Or(own, named, substitute)
+	return cmp.Or(own, public, shared, substitute)
 }
 
 type parameterView struct {

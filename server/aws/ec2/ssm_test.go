@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/identity/api/awstest"
 )
@@ -32,6 +33,13 @@ func TestParametersNameImages(t *testing.T) {
 	require.Contains(t, get(amazonLinux+"al2023-ami-kernel-default-arm64"), "ParameterNotFound")
 	require.Contains(t, get(name), "ParameterNotFound")
 	public := put(name, "public", c.admin.Project)
+	accepted := images.ImageMember{ProjectID: c.member.Project, Status: images.ImageMemberAccepted}
+	shared := c.putImage(func(img *images.Image) {
+		img.Name, img.Visibility = name, "shared"
+		accepted.ImageID = img.ID
+	})
+	c.Core.Write(func(tx *state.Txn) { images.PutImageMember(tx, &accepted) })
+	require.Contains(t, c.ok(c.member, "DescribeImages").all("imageId"), shared)
 	require.Contains(t, get(amazonLinux+name), public)
 	own := put(name, "private", c.member.Project)
 	put(name, "public", c.admin.Project)

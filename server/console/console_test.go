@@ -118,6 +118,9 @@ func (w *world) dial(path string, origin ...string) (*websocket.Conn, int) {
 	ws, response, err := websocket.Dial(w.ctx, w.url+prefix+path, &websocket.DialOptions{
 		Subprotocols: []string{"binary"}, HTTPHeader: http.Header{"Origin": origin}})
 	require.NotNil(w.t, response, "%v", err)
+	if response.StatusCode == http.StatusForbidden && origin == nil {
+		require.True(w.t, response.Close, "a bad token ends the connection")
+	}
 	if ws != nil {
 		w.t.Cleanup(func() { _ = ws.CloseNow() })
 	}
@@ -454,6 +457,7 @@ func TestProxy(t *testing.T) {
 	expect(t, g, "in")
 	require.Equal(t, http.StatusSwitchingProtocols, w.status("serial?token="+token, w.url))
 	require.Equal(t, http.StatusForbidden, w.status("serial?token="+token, "https://evil.example"))
+	require.Equal(t, http.StatusForbidden, w.status("serial?token=bad"))
 	for _, path := range []string{"/v1/metrics", "/console/../v1/metrics", "/console/%2e%2e/v1/metrics"} {
 		response, _ := w.get(path)
 		require.Equal(t, http.StatusNotFound, response.StatusCode, path)

@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -8,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -31,4 +33,37 @@ func TestPurgeRemovesOrphansAndKeepsThePartsOfAUsedImage(t *testing.T) {
 	require.NotNil(t, images.GetImage(core.Stale(), kernel))
 	require.True(t, instances.GetInstance(core.Stale(), "own").Deleted())
 	require.True(t, instances.GetOrphan(core.Stale(), "lost", host).Remove)
+}
+
+func TestPurgeRemovesVersionsAndTheirGrants(t *testing.T) {
+	t.Parallel()
+	core := coretest.New()
+	limits := objects.Limits{ClusterObjects: -1, Buckets: -1, Objects: -1, Bytes: -1}
+	own := objects.Bucket{Name: "own", ID: "1", ProjectID: "p", Versioning: objects.VersioningEnabled}
+	shared := objects.Bucket{Name: "shared", ID: "2", ProjectID: "other", Versioning: objects.VersioningEnabled}
+	o := objects.Object{Key: "k"}
+	o.Grants = []objects.Grant{{ProjectID: "p", Permission: objects.Read}}
+	for _, b := range []objects.Bucket{own, shared} {
+		_, err := objects.BucketCreate.Propose(t.Context(), core,
+			&objects.BucketCreateRequest{Bucket: b, Limits: limits})
+		require.NoError(t, err)
+		for range objectsAtOnce {
+			_, err = objects.Put.Propose(t.Context(), core,
+				&objects.PutRequest{Bucket: b.Ref(), Object: o, Limits: limits})
+			require.NoError(t, err)
+		}
+		_, err = objects.Delete.Propose(t.Context(), core,
+			&objects.DeleteRequest{Bucket: b.Ref(), Objects: []objects.Deletion{{Key: "k"}}, Now: 1})
+		require.NoError(t, err)
+	}
+	left, err := Purge(t.Context(), core, policy.Caller{}, "p")
+	require.NoError(t, err)
+	require.Empty(t, left)
+	require.Nil(t, objects.GetBucket(core.Stale(), "own"))
+	require.Zero(t, objects.Usage(core.Stale(), "p"))
+	versions := slices.Collect(objects.VersionsFrom(core.Stale(), &shared, ""))
+	require.Len(t, versions, objectsAtOnce+1)
+	for _, v := range versions {
+		require.Empty(t, v.Grants)
+	}
 }

@@ -42,7 +42,7 @@ var aclTable = newSideTable("ec2_network_acls", "routers", func(a *ACL) string {
 
 func init() {
 	Taggable("ec2_network_acls")
-	networks.OnInterfaceAdd(checkNewInterface)
+	networks.OnNewExit(checkNewExit)
 }
 
 // ACLEntries returns a copy of the entries of a VPC's network ACL.
@@ -79,19 +79,20 @@ func closedVersions(r state.Reader, vpc structs.RouterID) []int {
 }
 
 // checkClosable refuses to close IP versions on the networks of some interfaces of a VPC if packets would still pass:
-// by another router, or on a host that ignores blackholes.
+// by another router, which an external network can get at any time, or on a host that ignores blackholes.
 func checkClosable(r state.Reader, vpc structs.RouterID, versions []int, interfaces ...*networks.Port) error {
 	affected := false
 	for _, own := range interfaces {
-		kind := networks.GetNetwork(r, own.NetworkID).Type
-		physical := kind == networks.TypeFlat || kind == networks.TypeVLAN
+		n := networks.GetNetwork(r, own.NetworkID)
+		physical := n.Type == networks.TypeFlat || n.Type == networks.TypeVLAN
 		for p := range networks.NetworkInterfaces(r, own.NetworkID) {
 			for _, ip := range p.FixedIPs {
 				s := networks.GetSubnet(r, ip.SubnetID)
 				if !slices.Contains(versions, s.IPVersion()) {
 					continue
 				}
-				if p.DeviceID != string(vpc) || (physical && s.Gateway.IsValid() && s.Gateway != ip.Address) {
+				physicalGateway := physical && s.Gateway.IsValid() && s.Gateway != ip.Address
+				if p.DeviceID != string(vpc) || physicalGateway || n.External {
 					return structs.Errorf(structs.KindNotSupported, "The subnet %s cannot have both a second router "+
 						"and a network ACL that denies IPv%d.", s.CIDR, s.IPVersion())
 				}
@@ -105,10 +106,10 @@ func checkClosable(r state.Reader, vpc structs.RouterID, versions []int, interfa
 	return checkHosts(r, vpc, fsm.FormatOwners, "network ACLs")
 }
 
-// checkNewInterface keeps the network ACLs of all routers on the interface's network enforceable. It refuses nothing
+// checkNewExit keeps the network ACLs of all routers on a network enforceable. It refuses nothing
 // before fsm.FormatVersions, because no ACL has a record then.
-func checkNewInterface(r state.Reader, added *networks.Port) error {
-	for p := range networks.NetworkInterfaces(r, added.NetworkID) {
+func checkNewExit(r state.Reader, id structs.NetworkID) error {
+	for p := range networks.NetworkInterfaces(r, id) {
 		vpc := structs.RouterID(p.DeviceID)
 		closed := closedVersions(r, vpc)
 		if len(closed) == 0 {

@@ -195,3 +195,20 @@ func SetDHCP(tx *state.Txn, old *Subnet, nameServers []netip.Addr, options []DHC
 	s.changed(now)
 	subnetTable.Put(tx, &s)
 }
+
+var exitChecks []func(state.Reader, structs.NetworkID) error
+
+// OnNewExit registers a function that can refuse a further way out of a network: a router's interface, a subnet's
+// gateway, or that it becomes external. The state has the change already. Call it from init.
+func OnNewExit(check func(state.Reader, structs.NetworkID) error) {
+	exitChecks = append(exitChecks, check)
+}
+
+func checkExits(r state.Reader, id structs.NetworkID) error {
+	for _, check := range exitChecks {
+		if err := check(r, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}

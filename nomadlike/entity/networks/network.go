@@ -209,6 +209,11 @@ var NetworkUpdate = fsm.RegisterOnce(114, "network-update",
 		}
 		n.changed(r.Now)
 		networkTable.Put(tx, n)
+		if n.External && !old.External {
+			if err := checkExits(tx, n.ID); err != nil {
+				return nil, err
+			}
+		}
 		if n.DNSDomain != old.DNSDomain || n.External != old.External {
 			recordNetwork(tx, n.ID)
 		}

@@ -348,14 +348,6 @@ func deleteRouter(tx *state.Txn, v *Router) {
 	addUsage(tx, v.ProjectID, QuotaRouter, -1)
 }
 
-var interfaceChecks []func(state.Reader, *Port) error
-
-// OnInterfaceAdd registers a function that can refuse a router's new interface, which the state has
-// already. Call it from init.
-func OnInterfaceAdd(check func(state.Reader, *Port) error) {
-	interfaceChecks = append(interfaceChecks, check)
-}
-
 // RouterInterfaceAdd connects a router to a subnet, and returns the port.
 var RouterInterfaceAdd = fsm.RegisterOnce(139, "router-interface-add",
 	func(tx *state.Txn, r *RouterInterfaceRequest) (*Port, error) {
@@ -371,10 +363,8 @@ var RouterInterfaceAdd = fsm.RegisterOnce(139, "router-interface-add",
 		if err != nil {
 			return nil, err
 		}
-		for _, check := range interfaceChecks {
-			if err := check(tx, p); err != nil {
-				return nil, err
-			}
+		if err := checkExits(tx, p.NetworkID); err != nil {
+			return nil, err
 		}
 		touchRouter(tx, v, r.Now)
 		return p, nil

@@ -196,6 +196,11 @@ var ShareCreate = fsm.RegisterOnce(600, "share-create", func(tx *state.Txn, r *S
 		if err := sharingOf(v).settle(tx, v.ObjectID, "", r.Now); err != nil {
 			return nil, err
 		}
+		if v.Action == AccessExternal {
+			if err := checkExits(tx, structs.NetworkID(v.ObjectID)); err != nil {
+				return nil, err
+			}
+		}
 		made = append(made, v)
 	}
 	return made, nil

@@ -218,6 +218,11 @@ var SubnetUpdate = fsm.RegisterOnce(119, "subnet-update",
 		}
 		s.changed(r.Now)
 		subnetTable.Put(tx, s)
+		if old.Gateway != s.Gateway {
+			if err := checkExits(tx, s.NetworkID); err != nil {
+				return nil, err
+			}
+		}
 		if !slices.Equal(old.Pools, s.Pools) {
 			resetFree(tx, s)
 		}

@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"net/netip"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -128,9 +129,38 @@ func TestACLCannotCloseAPhysicalGateway(t *testing.T) {
 	c := newNetworked(t)
 	n := neutron(c, c.admin, c.o.Network.Networks, networks.Network{Type: networks.TypeFlat, PhysicalNetwork: "lan",
 		Resource: networks.Resource{ProjectID: c.member.Project}})
-	neutron(c, c.member, c.o.Network.Subnets, subnetSpec(n.ID, "10.0.1.0/24"))
+	s := neutron(c, c.member, c.o.Network.Subnets, subnetSpec(n.ID, "10.0.1.0/24"))
 	router := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{}).ID
 	require.NoError(t, c.connectByPort(router, n.ID))
+	c.no("UnsupportedOperation", "DeleteNetworkAclEntry", inboundEntry(router)...)
+
+	setGateway := func(gateway netip.Addr) error {
+		req := &networks.SubnetUpdateRequest{Subnet: *networks.GetSubnet(c.Core.Stale(), s.ID)}
+		req.Subnet.Gateway = gateway
+		_, err := networks.SubnetUpdate.Propose(t.Context(), c.Core, req)
+		return err
+	}
+	require.NoError(t, setGateway(netip.Addr{}))
+	c.do("DeleteNetworkAclEntry", inboundEntry(router)...)
+	require.ErrorContains(t, setGateway(s.Gateway), "second router")
+}
+
+func TestClosedNetworkIsNotExternal(t *testing.T) {
+	c := newNetworked(t)
+	router := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{}).ID
+	id := c.neutronSubnet(router, "10.0.1.0/24").NetworkID
+	c.do("DeleteNetworkAclEntry", inboundEntry(router)...)
+	update := &networks.NetworkUpdateRequest{Network: *networks.GetNetwork(c.Core.Stale(), id)}
+	update.Network.External = true
+	_, err := networks.NetworkUpdate.Propose(t.Context(), c.Core, update)
+	require.ErrorContains(t, err, "second router")
+	share := networks.Share{Type: "network", ObjectID: string(id), Action: networks.AccessExternal,
+		Target: networks.Everyone}
+	_, err = c.o.Network.Shares.CreateOne(t.Context(), c.admin.Caller, share)
+	require.ErrorContains(t, err, "second router")
+
+	c.do("CreateNetworkAclEntry", allowInbound(router)...)
+	neutron(c, c.admin, c.o.Network.Shares, share)
 	c.no("UnsupportedOperation", "DeleteNetworkAclEntry", inboundEntry(router)...)
 }
 

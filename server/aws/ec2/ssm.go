@@ -28,9 +28,21 @@ const (
 	resolveSSM = "resolve:ssm:"
 )
 
-// parameterImage returns the image of a parameter, or nil. Of several with the name it prefers the project's own,
-// then a public one, and then the newest. An accepted share comes last, because its owner can rename it at any time.
+// parameterImage returns the image of a parameter's name or ARN, or nil.
 func parameterImage(c *call, name string) *images.Image {
+	if path, isARN := strings.CutPrefix(name, parameterARN(c, "")); isARN {
+		return cmp.Or(namedImage(c, path), namedImage(c, "/"+path))
+	}
+	return namedImage(c, name)
+}
+
+func parameterARN(c *call, name string) string {
+	return "arn:aws:ssm:" + c.Region + ":" + c.account() + ":parameter/" + strings.TrimPrefix(name, "/")
+}
+
+// namedImage returns the image of a name, or nil. Of several it prefers the project's own, then a public one, and
+// then the newest. An accepted share comes last, because its owner can rename it at any time.
+func namedImage(c *call, name string) *images.Image {
 	name, isDefault := strings.CutPrefix(name, amazonLinux)
 	architecture := "x86_64"
 	if strings.Contains(name, "arm64") {
@@ -64,8 +76,7 @@ type parameterView struct {
 
 func viewParameter(c *call, name string, img *images.Image) parameterView {
 	return parameterView{Name: name, Type: "String", DataType: "aws:ec2:image", Value: amis.id(img), Version: 1,
-		ARN:              "arn:aws:ssm:" + c.Region + ":" + c.account() + ":parameter/" + strings.TrimPrefix(name, "/"),
-		LastModifiedDate: img.CreatedAt.Time().Unix()}
+		ARN: parameterARN(c, name), LastModifiedDate: img.CreatedAt.Time().Unix()}
 }
 
 func noParameter(code, name string) error {

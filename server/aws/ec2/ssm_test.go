@@ -2,6 +2,7 @@ package ec2
 
 import (
 	"net/http"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,6 +45,7 @@ func TestParametersNameImages(t *testing.T) {
 	own := put(name, "private", c.member.Project)
 	put(name, "public", c.admin.Project)
 	require.Contains(t, get(name), own)
+	require.Contains(t, get(regexp.MustCompile(`arn:[^"]+`).FindString(get(name))), own)
 	require.Equal(t, own, c.ok(c.member, "RunInstances", "ImageId", resolveSSM+name, "MinCount", "1", "MaxCount", "1").
 		first("imageId"))
 

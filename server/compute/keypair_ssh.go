@@ -13,7 +13,8 @@ import (
 // keyLines returns the lines of a public key's file without a byte order mark, comments and empty
 // lines.
 func keyLines(public string) (lines []string) {
-	for line := range strings.Lines(strings.TrimPrefix(public, "\ufeff")) {
+	for line := range strings.Lines(public) {
+		line = strings.TrimPrefix(line, "\ufeff") // each of several joined files can have one
 		if line = strings.Trim(line, " \t\r\n"); line != "" && line[0] != '#' {
 			lines = append(lines, line)
 		}
@@ -26,7 +27,7 @@ func keyLines(public string) (lines []string) {
 func bareSSHKey(public string) string {
 	lines := keyLines(public)
 	count := strings.Count(strings.Trim(public, " \t\r\n"), "\n") + 1
-	if len(lines) == count && !strings.HasPrefix(public, "\ufeff") {
+	if len(lines) == count && !strings.Contains("\n"+public, "\n\ufeff") {
 		return public
 	}
 	return strings.Join(lines, "\n")

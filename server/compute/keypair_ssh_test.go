@@ -18,7 +18,7 @@ func TestFormsOfPublicKeys(t *testing.T) {
 	want, err := fingerprint(keypairSSH, key)
 	require.NoError(t, err)
 	for text, stored := range map[string]string{key + "\r\n": key + "\r\n", "\ufeff" + key + "\r\n": key,
-		both + "\n": both + "\n", key + "\n\n# yours\n" + second: both,
+		both + "\n": both + "\n", key + "\n\n# yours\n" + second: both, key + "\r\n\ufeff" + second: both,
 		"# mine\r\n\r\n" + key + "\r\n# end": key} {
 		require.Equal(t, stored, bareSSHKey(text))
 		have, err := fingerprint(keypairSSH, stored)

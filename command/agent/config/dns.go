@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -62,6 +63,11 @@ type LDAP struct {
 	CAFile string `hcl:"ca_file,optional" unset:"the system's"`
 	// Also store IPv6 addresses. The directory needs the class `dNSDomain2` of PowerDNS.
 	IPv6 bool `hcl:"ipv6,optional"`
+	// DNS servers that answer from the directory, the primary first. With them each zone gets NS records, and an
+	// SOA record whose serial rises with each change.
+	NameServers []string `hcl:"name_servers,optional" unset:"you keep these records"`
+	// Mailbox of the SOA record, with a dot in place of the `@`.
+	Hostmaster string `hcl:"hostmaster,optional" unset:"hostmaster in the zone"`
 }
 
 func (r *resolver) dns() {
@@ -108,6 +114,34 @@ func (r *resolver) dns() {
 		if s.CAFile != "" {
 			r.absolute(JoinPath(own, "ca_file"), s.CAFile)
 		}
+		if s.CAFile != "" && strings.HasPrefix(s.URL, "ldap:") {
+			r.notef("%s sends its password in the clear, and does not use ca_file (want ldaps://)", own)
+		}
+		r.soa(own, s)
+	}
+}
+
+// soa checks the names for a directory's SOA records, and gives them their final dots.
+func (r *resolver) soa(block string, s *LDAP) {
+	canonical := func(setting, name string) string {
+		full := networks.CanonicalName(name)
+		if !networks.ValidDNSName(full) {
+			r.errorf(JoinPath(block, setting), `invalid name %q (want one like "dns.example.org")`, name)
+		}
+		return full
+	}
+	for i, name := range s.NameServers {
+		s.NameServers[i] = canonical("name_servers", name)
+		if slices.Contains(s.NameServers[:i], s.NameServers[i]) {
+			r.errorf(JoinPath(block, "name_servers"), "has %q twice", name)
+		}
+	}
+	if s.Hostmaster == "" {
+		return
+	}
+	s.Hostmaster = canonical("hostmaster", s.Hostmaster)
+	if len(s.NameServers) == 0 {
+		r.errorf(JoinPath(block, "hostmaster"), "has no effect without name_servers")
 	}
 }
 
@@ -141,7 +175,8 @@ func (d *DNS) Pushers(logger hclog.Logger) (all []names.Pusher, err error) {
 		all = append(all, names.Pusher{Name: "ldap " + s.Name, Zones: s.Zones,
 			Logger: logger.With("ldap", s.Name), Sink: names.LDAP{
 				URL: s.URL, TLS: transport.(*http.Transport).TLSClientConfig, BindDN: s.BindDN, Password: s.Password,
-				BaseDN: s.BaseDN, IPv6: s.IPv6}})
+				BaseDN: s.BaseDN, IPv6: s.IPv6, NameServers: s.NameServers, Hostmaster: s.Hostmaster,
+				TTL: d.Seconds()}})
 	}
 	return all, nil
 }

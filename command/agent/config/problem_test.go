@@ -48,6 +48,17 @@ var refusals = []struct {
 	{"DNS", strings.TrimSuffix(serverBase, "}\n") + "dns {\naddress = \"ns\"\nrfc2136 \"a\" {\n" +
 		"address = \"a:53\"\nkey_name = \"k\"\nzones = [\"a..b\"]\nsecret = \"?\"\n}\n}\n}",
 		[]string{`invalid address "ns"`, `invalid zone "a..b"`, "invalid secret (want base64"}},
+	{"SOA", strings.TrimSuffix(serverBase, "}\n") + `dns {
+		ldap "a" {
+			url = "ldaps://a"
+			zones = ["a.org"]
+			base_dn = "dc=a"
+			bind_dn = "cn=a"
+			password = "a"
+			name_servers = ["ns.a.org", "NS.a.org."]
+			hostmaster = "me@a.org"
+		}
+	}` + "\n}", []string{`has "NS.a.org." twice`, `invalid name "me@a.org"`}},
 	{"rate limits", strings.TrimSuffix(serverBase, "}\n") + "api { rate_limits = { GET = 0, get = 1 } }\n}",
 		[]string{"invalid limit GET = 0", "invalid limit get = 1"}},
 	{"attestation", strings.TrimSuffix(serverBase, "}\n") +

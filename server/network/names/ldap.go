@@ -21,6 +21,10 @@ type LDAP struct {
 	BaseDN   string
 	// IPv6 says that the directory has the class dNSDomain2, without which it cannot store IPv6 addresses.
 	IPv6 bool
+	// NameServers, if set, gives each zone an SOA record and NS records. The first one is the primary.
+	NameServers []string
+	Hostmaster  string // the SOA's mailbox, as a name; "" is hostmaster in the zone
+	TTL         uint32 // of negative answers
 }
 
 func (s LDAP) carries(a netip.Addr) bool { return a.Is4() || s.IPv6 }
@@ -49,7 +53,8 @@ func (d *directory) search(filter string, values ...any) ([]*ldap.Entry, error) 
 		values[i] = ldap.EscapeFilter(fmt.Sprint(v))
 	}
 	found, err := d.conn.SearchWithPaging(&ldap.SearchRequest{BaseDN: d.BaseDN, Scope: ldap.ScopeWholeSubtree,
-		Filter: fmt.Sprintf(filter, values...), Attributes: []string{"dc", "aRecord", "aAAARecord"}}, 200)
+		Filter:     fmt.Sprintf(filter, values...),
+		Attributes: []string{"dc", "description", "aRecord", "aAAARecord", "sOARecord"}}, 200)
 	if err != nil {
 		return nil, fmt.Errorf("search below %s: %w", d.BaseDN, err)
 	}
@@ -75,7 +80,6 @@ func (d *directory) list(zone string) (records, error) {
 
 func (d *directory) replace(_, name string, old, next []netip.Addr) error {
 	name = strings.TrimSuffix(name, ".")
-	dn := "dc=" + name + "," + d.BaseDN // a valid name needs no escapes
 	var v4, v6 []string
 	for _, a := range next {
 		if a.Is4() {
@@ -85,7 +89,7 @@ func (d *directory) replace(_, name string, old, next []netip.Addr) error {
 		}
 	}
 	if len(old) == 0 {
-		return d.add(dn, name, v4, v6)
+		return d.add(name, v4, v6)
 	}
 	switch own, err := d.search("(&(description=%s)(dc=%s))", d.mark, name); {
 	case err != nil:
@@ -104,18 +108,27 @@ func (d *directory) replace(_, name string, old, next []netip.Addr) error {
 	}
 }
 
-func (d *directory) add(dn, name string, v4, v6 []string) error {
-	if others, err := d.search("(|(associatedDomain=%s)(dc=%[1]s))", name); err != nil {
+func (d *directory) add(name string, v4, v6 []string) error {
+	others, err := d.search("(&(|(associatedDomain=%s)(dc=%[1]s))(!(description=%s)))", name, d.soaMark())
+	if err != nil {
 		return err
 	} else if len(others) > 0 {
 		return errForeign
 	}
-	entry, class := ldap.NewAddRequest(dn, nil), "dNSDomain"
+	return d.create(name, name, map[string][]string{"description": {d.mark}, "aRecord": v4, "aAAARecord": v6})
+}
+
+// create adds the entry dc with records of a domain.
+func (d *directory) create(dc, domain string, attributes map[string][]string) error {
+	class := "dNSDomain"
 	if d.IPv6 {
 		class = "dNSDomain2"
 	}
-	for attribute, values := range map[string][]string{"objectClass": {class, "domainRelatedObject"}, "dc": {name},
-		"associatedDomain": {name}, "description": {d.mark}, "aRecord": v4, "aAAARecord": v6} {
+	entry := ldap.NewAddRequest("dc="+dc+","+d.BaseDN, nil) // a valid name needs no escapes
+	entry.Attribute("objectClass", []string{class, "domainRelatedObject"})
+	entry.Attribute("dc", []string{dc})
+	entry.Attribute("associatedDomain", []string{domain})
+	for attribute, values := range attributes {
 		if len(values) > 0 {
 			entry.Attribute(attribute, values)
 		}

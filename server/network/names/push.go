@@ -46,6 +46,8 @@ type connection interface {
 	list(zone string) (records, error)
 	// replace changes the addresses of a name. It returns errForeign if old is empty and the name is in use.
 	replace(zone, name string, old, next []netip.Addr) error
+	// finish follows the changes of a zone, which then has these records.
+	finish(zone string, have records) error
 }
 
 var (
@@ -172,5 +174,5 @@ func (p *Pusher) push(ctx context.Context, c connection, zone string, want recor
 			have[name] = want[name]
 		}
 	}
-	return refused
+	return errors.Join(refused, c.finish(zone, have))
 }

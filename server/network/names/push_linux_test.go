@@ -3,6 +3,8 @@ package names
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"net/netip"
@@ -199,7 +201,9 @@ zone "example.org" { type primary; file "zone"; allow-transfer { key kilonova; }
 func TestSlapd(t *testing.T) {
 	d := newDaemon(t, "slapd")
 	const base, user = "dc=example,dc=org", "cn=kilonova,dc=example,dc=org"
-	d.args = append(d.args, "-d", "none", "-h", "ldap://"+d.address, "-f", d.write("slapd.conf", `
+	d.args = append(d.args, "-d", "none", "-h", "ldaps://"+d.address, "-f", d.write("slapd.conf", `
+TLSCertificateFile DIR/cert.pem
+TLSCertificateKeyFile DIR/key.pem
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 attributetype ( 1.3.6.1.4.1.2428.20.1.28 NAME 'aAAARecord' EQUALITY caseIgnoreIA5Match
@@ -213,8 +217,9 @@ suffix "`+base+`"
 rootdn "`+user+`"
 rootpw "`+secret+`"
 `))
+	trust := d.certify()
 	d.start()
-	c, err := ldap.DialURL("ldap://" + d.address)
+	c, err := ldap.DialURL("ldaps://"+d.address, ldap.DialWithTLSConfig(trust))
 	require.NoError(t, err)
 	require.NoError(t, c.Bind(user, secret))
 	for _, e := range [][5]string{{base, "example", "example.org", "192.0.2.1", "zone"},
@@ -228,19 +233,32 @@ rootpw "`+secret+`"
 		require.NoError(t, c.Add(entry))
 	}
 	require.NoError(t, c.Close())
-	sink := LDAP{URL: "ldap://" + d.address, BindDN: user, Password: secret, BaseDN: base, IPv6: true}
+	sink := LDAP{URL: "ldaps://" + d.address, BindDN: user, Password: secret, BaseDN: base, IPv6: true,
+		NameServers: []string{"ns1.example.net.", "ns2.example.net."}, TTL: 60}
+	_, err = sink.open(t.Context(), "kilonova=three")
+	require.ErrorContains(t, err, "unknown authority")
+	sink.TLS = trust
 	wrong := sink
 	wrong.Password = wrongSecret
 	conn, err := sink.open(t.Context(), "kilonova=three")
 	require.NoError(t, err)
 	const top = "top.example.org."
 	want := records{top: {netip.MustParseAddr("10.0.0.1")}}
+	require.NoError(t, conn.finish(top, nil))
+	first := requireSOA(t, sink, "top.example.org")
+	require.NoError(t, conn.finish(top, nil))
+	require.Equal(t, first, requireSOA(t, sink, "top.example.org"))
+	require.NoError(t, conn.finish(top, want))
+	require.Greater(t, requireSOA(t, sink, "top.example.org"), first)
+	other, err := sink.open(t.Context(), "kilonova=four")
+	require.NoError(t, err)
+	require.ErrorContains(t, other.finish(top, nil), "did not make")
 	require.NoError(t, conn.replace(top, top, nil, want[top]))
 	have, err := conn.list(top)
 	require.NoError(t, err)
 	require.Equal(t, want, have, "a name that is one of the sink's zones")
 	testSink(t, d, sink, wrong, func(name string) (all []string) {
-		c, err := ldap.DialURL(sink.URL)
+		c, err := ldap.DialURL(sink.URL, ldap.DialWithTLSConfig(trust))
 		if err != nil {
 			return []string{err.Error()}
 		}
@@ -255,4 +273,29 @@ rootpw "`+secret+`"
 		}
 		return all
 	})
+	requireSOA(t, sink, "example.org")
+}
+
+// certify writes cert.pem and key.pem, and returns a configuration that trusts them.
+func (d *daemon) certify() *tls.Config {
+	host, _, _ := net.SplitHostPort(d.address)
+	cert, err := exec.Command("openssl", "req", "-x509", "-nodes", "-newkey", "rsa:2048", "-subj", "/CN=directory",
+		"-addext", "subjectAltName=IP:"+host, "-keyout", filepath.Join(d.dir, "key.pem")).Output()
+	require.NoError(d.t, err)
+	require.NoError(d.t, os.WriteFile(filepath.Join(d.dir, "cert.pem"), cert, 0o600))
+	roots := x509.NewCertPool()
+	require.True(d.t, roots.AppendCertsFromPEM(cert))
+	return &tls.Config{RootCAs: roots}
+}
+
+// requireSOA returns the serial of a zone's only SOA record.
+func requireSOA(t *testing.T, sink LDAP, zone string) uint32 {
+	c, err := sink.open(t.Context(), "")
+	require.NoError(t, err)
+	found, err := c.(*directory).search("(&(associatedDomain=%s)(nSRecord=ns2.example.net.))", zone)
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+	require.Regexp(t, `^ns1.example.net. hostmaster.`+zone+`. \d+ 3600 600 86400 60$`,
+		found[0].GetAttributeValue("sOARecord"))
+	return serialOf(found[0])
 }

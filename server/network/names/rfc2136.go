@@ -125,3 +125,6 @@ func (u *updater) replace(zone, name string, old, next []netip.Addr) error {
 	}
 	return nil
 }
+
+// finish does nothing, because the server raises the serial itself.
+func (u *updater) finish(string, records) error { return nil }

@@ -17,6 +17,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
+// The times of SOA records, in seconds.
+const (
+	soaRefresh = 3600
+	soaRetry   = 600
+	soaExpire  = 86400
+)
+
 const (
 	// maxDatagram limits the bytes of an answer by UDP, so that it is not fragmented.
 	maxDatagram = 1232
@@ -93,7 +100,7 @@ func (s *Server) answer(rd state.Reader, query *dns.Msg) *dns.Msg {
 	}
 	reply.Authoritative = true
 	soa := &dns.SOA{Hdr: header(z.Name, dns.TypeSOA, s.ttl), Ns: z.Name, Mbox: "hostmaster." + z.Name,
-		Serial: uint32(rd.Index()), Refresh: 3600, Retry: 600, Expire: 86400, Minttl: s.ttl}
+		Serial: uint32(rd.Index()), Refresh: soaRefresh, Retry: soaRetry, Expire: soaExpire, Minttl: s.ttl}
 	var all []dns.RR
 	for i, ns := range z.NameServers {
 		if i == 0 {

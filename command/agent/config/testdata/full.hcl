@@ -235,6 +235,8 @@ server {
       password_file = "DIR/neutron-password"
       ca_file       = "DIR/ca.pem"
       ipv6          = true
+      name_servers  = ["ns1.example.org"]
+      hostmaster    = "dns.example.org"
     }
 
     ldap "second" {

@@ -46,6 +46,8 @@ type callHeader struct {
 	For *Identity `codec:"for,omitempty"`
 	// Region is the caller's, in a call between regions. It is ignored with TLS.
 	Region string `codec:"region,omitempty"`
+	// Last forbids further calls on the stream. A relay would pass their headers on unchecked.
+	Last bool `codec:"last,omitempty"`
 }
 
 // replyHeader precedes the result of a unary call, and is the end of a stream.

@@ -345,6 +345,9 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 			method)
 	}
 	if s := p.localServer(addr); s != nil {
+		if s.relay.takes(method) {
+			return Call[Resp](ctx, s.relay.pool, s.relay.addr, method, req)
+		}
 		v, err := s.CallLocal(ctx, method, req)
 		if err != nil {
 			return nil, err
@@ -377,6 +380,9 @@ func Call[Resp any](ctx context.Context, p *Pool, addr, method string, req any) 
 // also ends with ctx.
 func (p *Pool) OpenStream(ctx context.Context, addr, method string) (Stream, error) {
 	if s := p.localServer(addr); s != nil {
+		if s.relay.takes(method) {
+			return s.relay.pool.OpenStream(ctx, s.relay.addr, method)
+		}
 		return s.StreamLocal(ctx, method)
 	}
 	first, err := p.head(ctx, method)

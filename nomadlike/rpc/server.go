@@ -55,6 +55,7 @@ type Server struct {
 	sessions atomic.Int64 // number of the open ones
 	regions  *Server      // see Regions; nil without it
 	trust    Trust        // set in the result of Regions
+	relay    *relay       // nil without Relay
 
 	calls       chan func() // see goReusing
 	idleWorkers atomic.Int64
@@ -182,6 +183,9 @@ func (s *Server) Close() {
 	if s.regions != nil {
 		s.regions.Close()
 	}
+	if s.relay != nil {
+		s.relay.pool.Close()
+	}
 	s.wg.Wait()
 }
 
@@ -301,6 +305,10 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 	} else if peer.Server && call.For != nil {
 		peer = *call.For
 	}
+	if s.relay.takes(call.Method) {
+		s.relay.pass(s.ctx, call, peer, conn, r)
+		return false
+	}
 	h, ok := s.methods[call.Method]
 	if !ok || h.rule == nil && !peer.Server {
 		err := structs.Errorf(structs.KindNotFound, "unknown RPC method %q", call.Method)
@@ -343,7 +351,7 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 	s.goReusing(func() {
 		defer close(done)
 		defer cancel()
-		if s.answer(ctx, call.Method, h, request, w) != nil {
+		if s.answer(ctx, &call, h, request, w) != nil {
 			abort(conn)
 		}
 	})
@@ -351,7 +359,7 @@ func (s *Server) serveCall(out *output, conn *yamux.Stream, r *bufio.Reader, pee
 		cancel()
 	}
 	<-done
-	return err == nil
+	return err == nil && !call.Last
 }
 
 func undecodable(method string, err error) error {
@@ -359,14 +367,14 @@ func undecodable(method string, err error) error {
 }
 
 // answer runs a unary handler and sends its result. It returns the error of the write.
-func (s *Server) answer(ctx context.Context, method string, h *handler, request []byte, w io.Writer) error {
+func (s *Server) answer(ctx context.Context, call *callHeader, h *handler, request []byte, w io.Writer) error {
 	var value any
-	err := s.guard(method, func() (err error) {
+	err := s.guard(call.Method, func() (err error) {
 		value, err = h.unary(ctx, request)
 		return err
 	})
 	reply := replyOf(err)
-	reply.Reusable = true
+	reply.Reusable = !call.Last
 	if err != nil {
 		return writeFrames(w, &reply)
 	}

@@ -119,7 +119,7 @@ func (g *generalFlags) connect(ctx context.Context, l *cloud.Login) (*connection
 func (g *generalFlags) loginAdvice(l *cloud.Login, err *cloud.LoginError) string {
 	switch {
 	case l.OfMachine && errors.As(err, new(*net.OpError)):
-		return "\n`systemctl status kilonova` and `journalctl -u kilonova` show why the agent of this machine is down."
+		return "\n`systemctl status kilonova` and `journalctl -t kilonova` show why the agent of this machine is down."
 	case l.OfMachine && cloud.IsStatus(err, http.StatusUnauthorized):
 		return "\nThe user and the password are those in " + machineClouds + "."
 	case errors.As(err, new(*net.OpError)) && !err.Several:

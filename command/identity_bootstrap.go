@@ -50,15 +50,16 @@ func (b *bootstrapSecret) flags(set *flag.FlagSet) {
 }
 
 func (b *bootstrapSecret) open(ctx context.Context, s *session) (_ *api.Client, secret string, _ error) {
-	file := b.file
+	file, read := b.file, os.ReadFile
 	if file == "" {
+		read = agent.ReadSecret
 		file = filepath.Join(useDataDir(&s.general, b.dataDir), agent.BootstrapSecretFile)
 	}
 	client, err := s.anonymous(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	text, err := os.ReadFile(file)
+	text, err := read(file)
 	if err != nil {
 		return nil, "", fmt.Errorf("cannot read the bootstrap secret (want a server's -data-dir, or -secret-file): %w",
 			err)

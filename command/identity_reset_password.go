@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -56,7 +55,7 @@ func (c *identityResetPassword) run(ctx context.Context, s *session, _ []string)
 	dir := useDataDir(&s.general, c.dataDir)
 	own, _ := ownAddress(dir)
 	s.general.address = cmp.Or(named, own)
-	secret, err := os.ReadFile(filepath.Join(dir, agent.ResetSecretFile))
+	secret, err := agent.ReadSecret(filepath.Join(dir, agent.ResetSecretFile))
 	if err != nil {
 		return fmt.Errorf("cannot read the reset secret (want the -data-dir of a running server, and its user): %w",
 			err)

@@ -118,7 +118,7 @@ func (c *firstCloud) bootstrap(ctx context.Context, password string) error {
 	if err != nil {
 		return err
 	}
-	secret, err := os.ReadFile(filepath.Join(c.conf.DataDir, agent.BootstrapSecretFile))
+	secret, err := agent.ReadSecret(filepath.Join(c.conf.DataDir, agent.BootstrapSecretFile))
 	if err != nil {
 		return err
 	}

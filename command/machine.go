@@ -23,6 +23,7 @@ import (
 // machineFlags are the flags that init and join share.
 type machineFlags struct {
 	setup.Settings
+	split       bool
 	yes, dryRun bool
 	set         *flag.FlagSet
 }
@@ -36,6 +37,8 @@ func (f *machineFlags) register(set *flag.FlagSet) {
 		"Windows a virtual switch")
 	set.BoolVar(&f.Migrates, "live-migration", true,
 		"Set up the certificates for live migration with libvirt")
+	set.BoolVar(&f.split, "split", true, "On a machine with both roles, run the server as the user kilonova, in a "+
+		"unit of its own. With -split=false one process of root has both")
 	f.registerConsent(set)
 }
 
@@ -92,7 +95,7 @@ func (f *machineFlags) prepare(ctx context.Context, s *session) (*setup.Machine,
 	if commands := firewall.Commands(ctx, needs); len(commands) > 0 {
 		steps = append(steps, setup.Shell("change the firewall", commands...))
 	}
-	return m, steps, nil
+	return m, append(steps, m.Split(f.split, s.Err)...), nil
 }
 
 // checkMachine prints the results of `kilonova host check`, and fails as it does.

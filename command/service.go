@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,6 +47,17 @@ func init() {
 			name: "service run", synopsis: "Run the agent as a Windows service", hidden: true,
 			run:   func(ctx context.Context, _ *session, _ []string) error { return setup.Serve(ctx, serveAgent) },
 			prose: "Runs the agent of this machine. Only the service manager of Windows calls it.",
+		}
+	})
+	register(func() *definition {
+		var running bool
+		return &definition{
+			name: "service hand-over", usage: "[options]", synopsis: "Give the server's user its files", hidden: true,
+			flags: func(set *flag.FlagSet) {
+				set.BoolVar(&running, "running", false, "Only let it read the files that the configuration names")
+			},
+			run:   func(ctx context.Context, _ *session, _ []string) error { return setup.HandOver(ctx, running) },
+			prose: "The unit kilonova-server calls it as root, before each start and reload.",
 		}
 	})
 }

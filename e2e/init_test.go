@@ -162,8 +162,12 @@ func TestInitAndJoin(t *testing.T) {
 	third.run("test ! -e /usr/local/bin/kilonova; systemctl stop kilonova; rm -r /var/lib/kilonova /etc/kilonova/agent.hcl")
 	third.run("kilonova join -yes -client " + first.run("kilonova join-token create -server 2>/dev/null"))
 	third.run("test ! -L " + dropIn)
+	require.Equal(t, "kilonova kilonova", first.apiUser()+" "+third.apiUser())
 	first.run(`timeout 60 sh -c 'until kilonova operator raft list-peers | grep box-3 && kilonova host status box-3
 		do sleep 0.1; done'`)
+	// The first server calls the third machine's client through that machine's server.
+	first.eventually("kilonova host status box-3 | grep 'instances *= yes'")
+	first.run("kilonova instance migrate -host box-3 hello; kilonova instance console hello")
 }
 
 // Before init, the operator's files count as they will after it.
@@ -198,8 +202,8 @@ func (w *wire) pool(first, last int) string {
 func TestInitContinues(t *testing.T) {
 	t.Parallel()
 	b := newWire(t).newBox(1)
-	for _, step := range []string{"install this", "prepare a new", "start the agent", "create the user",
-		"create the network public", "create the network private", "create the flavors"} {
+	for _, step := range []string{"install this", "prepare a new", "run the server", "start the agent",
+		"create the user", "create the network public", "create the network private", "create the flavors"} {
 		b.run(`rm -f /run/progress; mkfifo /run/progress; $K init -yes 2>/run/progress >/dev/null &
 			grep -q '] ` + step + `' /run/progress || true; sleep 0.0$((RANDOM % 5)); kill -9 $! 2>/dev/null || true`)
 	}

@@ -10,7 +10,7 @@
 ## The address to listen on. Other agents reach this one at the address of the default route.
 #bind_addr = "0.0.0.0"
 
-## trace, debug, info, warn or error. 'journalctl -u kilonova' shows the log.
+## trace, debug, info, warn or error. 'journalctl -t kilonova' shows the log.
 #log_level = "info"
 
 ## The availability zone of this host.

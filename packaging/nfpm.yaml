@@ -20,6 +20,8 @@ contents:
   - {src: ../THIRD-PARTY-LICENSES, dst: /usr/share/doc/kilonova/THIRD-PARTY-LICENSES}
   - {src: kilonova.hcl, dst: /etc/kilonova/kilonova.hcl, type: config|noreplace}
   - {src: systemd/kilonova.service, dst: /usr/lib/systemd/system/kilonova.service}
+  - {src: systemd/kilonova-server.service, dst: /usr/lib/systemd/system/kilonova-server.service}
+  - {src: systemd/client.conf, dst: /usr/share/kilonova/client.conf}
   - {src: systemd/server.conf, dst: /usr/share/kilonova/server.conf}
   - {src: prometheus/alerts.yml, dst: /usr/share/kilonova/alerts.yml}
   - {src: grafana/dashboard.json, dst: /usr/share/kilonova/grafana-dashboard.json}

@@ -58,3 +58,20 @@ func TestCommentedConfiguration(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, c.Client.Volumes.Copies)
 }
+
+func TestServerUnitHasTheLimitsOfAPureServer(t *testing.T) {
+	t.Parallel()
+	limit := regexp.MustCompile(`(?m)^((?:User|Capability|NoNew|Lock|Private|Protect|Restrict|SystemCall)\w*)=(.*)`)
+	limits := func(files ...string) map[string]string {
+		last := map[string]string{}
+		for _, file := range files {
+			text, err := os.ReadFile("systemd/" + file)
+			require.NoError(t, err)
+			for _, line := range limit.FindAllStringSubmatch(string(text), -1) {
+				last[line[1]] = line[2]
+			}
+		}
+		return last
+	}
+	require.Equal(t, limits("kilonova.service", "server.conf"), limits("kilonova-server.service"))
+}

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -22,7 +21,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
-	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
@@ -55,7 +53,7 @@ type agent struct {
 	now    *config.Config // config with the settings that reloads applied; only Run's goroutine uses it
 	ui     cli.Ui
 	logger hclog.InterceptLogger
-	lock   *os.File
+	locks  []*os.File
 
 	history  native.History
 	problems *problem.Finder
@@ -118,7 +116,7 @@ type agent struct {
 // Run runs an agent until ctx ends, and returns the program's exit code.
 func Run(ctx context.Context, c *config.Config, reload <-chan *config.Config, ui cli.Ui) int {
 	a := newAgent(c, ui, os.Stderr)
-	if s := c.Server; s.Enabled {
+	if s := c.Server; c.RunsServer() {
 		gc := gctune.Start(gctune.Options{Percent: s.GCPercent, Limit: int64(s.MemoryLimitMiB) << 20}, a.logger)
 		defer gc.Stop()
 	}
@@ -186,6 +184,9 @@ func (a *agent) start(ctx context.Context) error {
 	if err := a.lockDataDir(); err != nil {
 		return err
 	}
+	if err := a.checkSharing(); err != nil {
+		return err
+	}
 	vendorData, err := a.config.VendorData.Source(a.logger.Named("vendor-data"))
 	if err != nil {
 		return err
@@ -197,17 +198,22 @@ func (a *agent) start(ctx context.Context) error {
 	if err := a.listenRPC(); err != nil {
 		return err
 	}
-	if a.config.Server.Enabled {
+	if a.config.RunsServer() {
 		if err := a.newServer(); err != nil {
 			return err
 		}
 	}
-	if a.config.Client.Enabled {
+	if a.config.RunsClient() {
 		if err := a.newClient(); err != nil {
 			return err
 		}
 	}
-	a.member.Register(a.rpc, a.pool, a.rpcAddr, a.server)
+	keepMembership := a.member.Run
+	if a.config.Only == config.ClientRole {
+		keepMembership = a.member.Follow(a.pool, a.rpcAddr)
+	} else {
+		a.member.Register(a.rpc, a.pool, a.rpcAddr, a.server)
+	}
 	go func() {
 		if a.server != nil {
 			a.server.AwaitReplay(ctx)
@@ -226,7 +232,7 @@ func (a *agent) start(ctx context.Context) error {
 	if a.server != nil {
 		a.server.Start(a.gossip)
 	}
-	a.goRun(func() { a.member.Run(ctx) })
+	a.goRun(func() { keepMembership(ctx) })
 	if err := a.serveNames(ctx); err != nil {
 		return err
 	}
@@ -267,23 +273,21 @@ func (a *agent) start(ctx context.Context) error {
 	if a.config.Dev {
 		return a.startDev(ctx)
 	}
+	a.announce()
+	return nil
+}
+
+func (a *agent) announce() {
+	if a.config.Only == config.ClientRole {
+		a.ui.Output(fmt.Sprintf("The client process of Kilonova agent %s is running.", a.config.Name))
+		return
+	}
 	http := ""
 	if a.http != nil {
 		http = "\n  HTTP  " + a.httpURL()
 	}
 	a.ui.Output(fmt.Sprintf("Kilonova agent %s is running.%s\n  RPC   %s\n  Serf  %s", a.config.Name, http, a.rpcAddr,
 		a.config.Serf.Advertise))
-	return nil
-}
-
-// lockDataDir makes sure that only one agent at a time uses the data directory.
-func (a *agent) lockDataDir() error {
-	f, err := filelock.Take(filepath.Join(a.config.DataDir, "agent.lock"))
-	if errors.Is(err, filelock.ErrHeld) {
-		return fmt.Errorf("data directory %s is in use by another agent", a.config.DataDir)
-	}
-	a.lock = f
-	return err
 }
 
 func (a *agent) tlsFiles(t config.TLS) rpc.TLSFiles {
@@ -304,12 +308,18 @@ func (a *agent) listenRPC() error {
 			return err
 		}
 	}
+	a.pool = rpc.NewPool(a.tls)
+	if a.config.Only == config.ClientRole {
+		return a.listenForServer()
+	}
 	if a.rpc, err = rpc.NewServer(a.config.RPC.Bind, a.tls, a.logger); err != nil {
 		return err
 	}
 	a.rpcAddr = chosen(a.config.RPC.Advertise, a.rpc.Addr())
-	a.pool = rpc.NewPool(a.tls)
 	a.pool.SetLocal(a.rpcAddr, a.rpc)
+	if a.config.Only == config.ServerRole {
+		a.relayToClient()
+	}
 	return nil
 }
 
@@ -391,11 +401,14 @@ func (a *agent) newServer() error {
 }
 
 func (a *agent) startGossip(ctx context.Context) error {
+	if a.config.Only == config.ClientRole {
+		return nil
+	}
 	role, id, expect, hasState := "client", "", 0, false
 	if a.server != nil {
 		role, id, expect, hasState = "server", string(a.server.ID()), a.config.Server.BootstrapExpect,
 			a.server.HasState()
-		if a.client != nil {
+		if a.config.Client.Enabled {
 			role = "server+client"
 		}
 	}
@@ -495,9 +508,7 @@ func (a *agent) stop() {
 	if a.pool != nil {
 		a.pool.Close()
 	}
-	if a.lock != nil {
-		_ = a.lock.Close()
-	}
+	a.unlockDataDir()
 }
 
 var _ nomadlike.Core = (*cluster.Server)(nil)

@@ -112,6 +112,9 @@ func (a *agent) startChecks(ctx context.Context, interval time.Duration) {
 	if a.client != nil && a.drivers.name == "fake" {
 		return
 	}
+	if a.config.Only == config.ServerRole { // the client process checks the machine
+		return
+	}
 	checker := a.newChecker()
 	checker.Servers = func() []string { return a.pool.Rank(a.servers()) }
 	if a.network != nil {

@@ -110,7 +110,7 @@ func letThrough(dirs ...string) error {
 			return err
 		}
 		mode := info.Mode().Perm()
-		if mode&0o011 == 0o011 {
+		if mode&0o001 != 0 { // a group without that right is the server's, which must stay out
 			continue
 		}
 		if err := os.Chmod(dir, mode|0o011); err != nil {

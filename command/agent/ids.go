@@ -46,7 +46,7 @@ func (a *agent) hostIDFile() string { return filepath.Join(a.config.Client.State
 // localHosts returns the hosts of this agent, and creates their ids on first use.
 func (a *agent) localHosts() (hosts []localHost, err error) {
 	switch c := a.config.Client; {
-	case !c.Enabled || a.hosts != nil:
+	case !a.config.RunsClient() || a.hosts != nil:
 	case c.SimulatedHosts > 0:
 		a.hosts, err = simulatedHosts(filepath.Join(c.StateDir, "hosts"), a.config.Name, c.SimulatedHosts)
 	case len(c.Hosts) > 0:

@@ -23,11 +23,12 @@ func RecoverRaft(ctx context.Context, c *config.Config) (uint64, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return 0, fmt.Errorf("no Raft data to recover: %w", err)
 	}
-	a := &agent{config: c}
+	a := &agent{config: new(*c)}
+	a.config.Only = config.ServerRole // its user cannot take the client's lock
 	if err := a.lockDataDir(); err != nil {
 		return 0, fmt.Errorf("%w: stop the agent first, and run this command as its user", err)
 	}
-	defer a.lock.Close()
+	defer a.unlockDataDir()
 	if err := a.checkOthersStopped(ctx); err != nil {
 		return 0, err
 	}

@@ -60,13 +60,17 @@ func (a *agent) newMember(ctx context.Context) (err error) {
 	if err := a.checkExposure(); err != nil {
 		return err
 	}
-	cfg := membership.Config{Dir: a.files(), Region: c.Region, Server: c.Server.Enabled, Auto: c.TLS.Auto,
+	cfg := membership.Config{Dir: a.files(), Region: c.Region, Server: c.RunsServer(), Auto: c.TLS.Auto,
 		Lifetime: c.TLS.CertTTL, Names: c.CertificateNames(), Renewed: a.reloadRenewed, GossipKey: c.Gossip.Key,
 		Logger: a.logger.Named("membership")}
 	switch {
 	case c.TLS.RPC:
 		err = a.useCertifiedHostID(c.TLS.CertFile)
 	case !c.TLS.Auto:
+	case c.Only == config.ClientRole:
+		if !cfg.Dir.HasCA() {
+			err = fmt.Errorf("%s is missing (want the server process of this agent started first)", cfg.Dir.CA())
+		}
 	case cfg.Dir.HasCA():
 		a.warnOfForeignToken()
 		err = a.certifyRemoteHosts(ctx, cfg)
@@ -133,7 +137,7 @@ func Join(ctx context.Context, c *config.Config) error {
 	if err := a.lockDataDir(); err != nil {
 		return err
 	}
-	defer a.lock.Close()
+	defer a.unlockDataDir()
 	return a.newMember(ctx)
 }
 
@@ -173,7 +177,7 @@ func (a *agent) useCertifiedHostID(file string) error {
 // useHostID gives a new host the id that source names. It fails if the host has another one.
 func (a *agent) useHostID(id structs.HostID, source string) error {
 	c, file := a.config.Client, a.hostIDFile()
-	if !c.Enabled || c.SimulatedHosts > 1 || len(c.Hosts) > 0 || a.hosts != nil {
+	if !a.config.RunsClient() || c.SimulatedHosts > 1 || len(c.Hosts) > 0 || a.hosts != nil {
 		return nil
 	}
 	if c.SimulatedHosts == 1 {

@@ -25,6 +25,7 @@ var AgentFile = filepath.Join(Dir, "agent.hcl")
 var bootstrapFile = filepath.Join(Dir, "bootstrap.hcl")
 
 const (
+	clientDropIn = "/etc/systemd/system/kilonova.service.d/client.conf"
 	serverDropIn = "/etc/systemd/system/kilonova.service.d/server.conf"
 	serverUnit   = "/usr/share/kilonova/server.conf" // the target of serverDropIn
 
@@ -164,7 +165,7 @@ func Configure(s Settings) (*Machine, []Step, error) {
 	if Configured() {
 		return m, steps, nil
 	}
-	if !m.Client.Enabled && m.DataDir == DataDir && !exists(serverDropIn) {
+	if !m.Client.Enabled && m.DataDir == DataDir && !exists(serverDropIn) && !isSplit() {
 		steps = append(steps, Shell("let the agent run as the user kilonova", "mkdir -p "+filepath.Dir(serverDropIn),
 			"ln -s "+serverUnit+" "+serverDropIn, "systemctl daemon-reload"))
 	}
@@ -186,6 +187,9 @@ func Configure(s Settings) (*Machine, []Step, error) {
 	}
 	return m, append(steps, writeStep(AgentFile, s.text(m.DataDir))), nil
 }
+
+// isSplit reports whether the service runs the server in a unit of its own.
+func isSplit() bool { return exists(clientDropIn) }
 
 func writeStep(path, content string) Step {
 	return Step{Text: "write " + path, Detail: content,

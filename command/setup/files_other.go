@@ -43,7 +43,7 @@ func Files(notes io.Writer) ([]Step, error) {
 		return nil, fmt.Errorf("the service would run %s, which differs from this program (want that one run, "+
 			"upgraded or removed)", packagedProgram)
 	}
-	if inPlace && exists(unit) && !exists(unfinished) {
+	if inPlace && exists(unit) && exists(clientUnit) && !exists(unfinished) {
 		return nil, nil
 	}
 	files, err := packaging.Files(packaging.KindOf(os.DirFS("/")))
@@ -56,7 +56,7 @@ func Files(notes io.Writer) ([]Step, error) {
 	var missing []packaging.File
 	var paths []string
 	for _, f := range files {
-		if f.Path == unit && !inPlace {
+		if !inPlace && (f.Path == clientUnit || filepath.Dir(f.Path) == filepath.Dir(unit)) {
 			f.Data = bytes.ReplaceAll(f.Data, []byte(packagedProgram), []byte(copiedProgram))
 		}
 		if !holds(f.Path, f.Data) && !(f.Editable && exists(f.Path)) {

@@ -35,15 +35,19 @@ func enabled(ctx context.Context) bool {
 }
 
 func active(ctx context.Context) bool {
-	_, err := run(ctx, "systemctl", "is-active", "--quiet", "kilonova")
+	return unitActive(ctx, "kilonova") && (!isSplit() || unitActive(ctx, "kilonova-server"))
+}
+
+func unitActive(ctx context.Context, name string) bool {
+	_, err := run(ctx, "systemctl", "is-active", "--quiet", name)
 	return err == nil
 }
 
 // logEnd returns where the agent's log is, and its last lines.
 func logEnd(ctx context.Context, lines int) (source, text string) {
-	text, _ = run(ctx, "journalctl", "--unit", "kilonova", "--lines", strconv.Itoa(lines), "--output", "cat",
+	text, _ = run(ctx, "journalctl", "--unit", "kilonova*", "--lines", strconv.Itoa(lines), "--output", "cat",
 		"--no-pager")
-	return "`journalctl -u kilonova`", text
+	return "`journalctl -u 'kilonova*'`", text
 }
 
 // Remove fails, because this system is not Windows.

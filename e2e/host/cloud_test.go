@@ -135,4 +135,22 @@ func (m *machine) requireQuiet() {
 	m.t.Helper()
 	require.Empty(m.t, m.run(`sudo journalctl -q -k -g 'DENIED.*kilonova' || true`))
 	require.Equal(m.t, "0", m.run("systemctl show -P NRestarts kilonova"))
+	require.Equal(m.t, "0", m.run("systemctl show -P NRestarts kilonova-server"))
+}
+
+// apiProcess is the folder in /proc of the process that listens on the API's port.
+const apiProcess = `/proc/$(sudo ss -Hltnp 'sport = 4746' | grep -oP 'pid=\K\d+')`
+
+// requireSplit checks that the API's process has no privileges, and that its user reaches no data of a guest.
+func (m *machine) requireSplit() {
+	m.t.Helper()
+	require.Equal(m.t, "kilonova", m.run("stat -c %U "+apiProcess))
+	m.run("grep 'CapBnd:.0*$' " + apiProcess + "/status")
+	const files = "sudo find /var/lib/kilonova/{client,drivers} /run/kilonova* -type f,s"
+	disk := m.run(`sudo virsh -q domblklist $(sudo virsh list --uuid) | awk '$1 == "vda" { print $2 }'`)
+	m.run(files + " | grep -Fx " + disk)
+	require.Empty(m.t, m.run(files+` | sudo -u kilonova sh -c '
+		while read -r f; do if [ -w "$f" ] || [ -f "$f" -a -r "$f" ]; then echo "$f"; fi; done'`))
+	m.refuse("sudo -u kilonova virsh -c qemu:///system list")
+	m.run("kilonova instance console hello >/dev/null")
 }

@@ -36,6 +36,7 @@ func TestReadme(t *testing.T) {
 		m.run("export KILONOVA_IMAGE_MIRROR=http://" + gateway + "; echo y | " + command + " 2>&1")
 	}
 	require.Equal(t, "hello", m.eventually(login+" -attempts 1 -- -o BatchMode=yes hostname"))
+	m.requireSplit()
 	m.requireQuiet()
 }
 
@@ -46,7 +47,7 @@ func TestInstall(t *testing.T) {
 	m.awaitBoot()
 	require.Contains(t, m.install(), "sudo kilonova init")
 	m.run(`dpkg-query -W -f '${Recommends}' kilonova | tr -d , | xargs dpkg -s >/dev/null`)
-	m.run("systemd-analyze verify kilonova.service")
+	m.run("systemd-analyze verify kilonova.service kilonova-server.service")
 	require.Equal(t, "instance", m.run(`. /usr/share/bash-completion/completions/kilonova; complete -p kilonova >&2
 		COMP_LINE='kilonova inst' kilonova kilonova inst kilonova`))
 
@@ -128,7 +129,17 @@ plugin "libvirt" {
 }
 `
 
-// A host that was set up by the manual of the released program changes to the package.
+const backupTarget = `server {
+  backup {
+    target "disk" {
+      dir             = "/srv/backups"
+      passphrase_file = "/etc/kilonova/passphrase"
+    }
+  }
+}
+`
+
+// A host that was set up by the manual of the released program changes to the package, and is then split.
 func TestUpgrade(t *testing.T) {
 	l := newLAN(t)
 	m := l.boot(1)
@@ -159,10 +170,25 @@ func TestUpgrade(t *testing.T) {
 	data.requireUndisturbed()
 	m.run("sudo kilonova host check")
 
-	m.reboot()
-	data.requireData()
-	m.requireQuiet()
-
+	require.Equal(t, "root", m.run("stat -c %U "+apiProcess))
 	require.Contains(t, m.run("sudo kilonova init -yes 2>&1"), "The cloud has an administrator")
 	m.refuse("test -e /etc/kilonova/clouds.yaml")
+	m.awaitHost("node-1")
+	m.requireSplit()
+	data.requireUndisturbed()
+
+	server := m.run("systemctl show -P MainPID kilonova-server")
+	m.run("sudo sh -ec 'umask 077; mkdir /srv/backups; cd /etc/kilonova; openssl rand -base64 32 >passphrase; " +
+		"cat >backup.hcl' <<E\n" + backupTarget + "E\nsudo systemctl restart kilonova")
+	require.NotEqual(t, server, m.run("systemctl show -P MainPID kilonova-server"))
+	m.awaitHost("node-1")
+	m.run("kilonova backup create hello 2>&1; sudo systemctl reload kilonova")
+	m.eventually("sudo journalctl -u kilonova-server -g 'configuration reloaded'")
+	data.requireUndisturbed()
+	m.requireQuiet()
+
+	m.reboot()
+	data.requireData()
+	m.requireSplit()
+	m.requireQuiet()
 }

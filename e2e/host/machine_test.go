@@ -185,7 +185,7 @@ func (l *lan) bootWith(number int, emulator ...string) *machine {
 
 // explain logs what the machine says about a failure.
 func (m *machine) explain(console string) {
-	log, err := m.try("sudo journalctl -n 60 --no-pager -u kilonova; sudo journalctl -k -g DENIED --no-pager || true")
+	log, err := m.try("sudo journalctl -n 60 --no-pager -t kilonova; sudo journalctl -k -g DENIED --no-pager || true")
 	if err != nil {
 		log, _ = m.lan.try("tail -n 40 " + console)
 	}

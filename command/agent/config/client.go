@@ -218,7 +218,7 @@ func (r *resolver) client() {
 	c := &r.config.Client
 	if !r.isSet("client.state_dir") {
 		c.StateDir = filepath.Join(r.config.DataDir, "client")
-	} else if c.Enabled && r.absolute("client.state_dir", c.StateDir) {
+	} else if r.config.RunsClient() && r.absolute("client.state_dir", c.StateDir) {
 		r.writable("client.state_dir", c.StateDir)
 	}
 	if dir := c.MigrationPKIDir; dir != "" && r.absolute("client.migration_pki_dir", dir) && c.Enabled &&
@@ -229,7 +229,7 @@ func (r *resolver) client() {
 		r.errorf("client.config_drive_format", `invalid format %q (want "iso9660" or "vfat")`, f)
 	}
 	for _, file := range c.CephKeyFiles {
-		if !r.absolute("client.ceph_key_files", file) || !c.Enabled {
+		if !r.absolute("client.ceph_key_files", file) || !r.config.RunsClient() {
 			continue
 		}
 		if _, err := os.Stat(file); err != nil {
@@ -242,6 +242,8 @@ func (r *resolver) client() {
 		r.network(&c.Network)
 		r.hyperV(c)
 		r.hosts(c)
+	}
+	if r.config.RunsClient() {
 		r.veNCrypt(c.VeNCrypt)
 	}
 	r.volumes(c)
@@ -251,7 +253,7 @@ func (r *resolver) volumes(c *Client) {
 	v := &c.Volumes
 	if !r.isSet("client.volumes.dir") {
 		v.Dir = filepath.Join(c.StateDir, "volumes")
-	} else if c.Enabled && v.Enabled && r.absolute("client.volumes.dir", v.Dir) {
+	} else if r.config.RunsClient() && v.Enabled && r.absolute("client.volumes.dir", v.Dir) {
 		r.writable("client.volumes.dir", v.Dir)
 	}
 	if v.RunDir != "" {
@@ -405,6 +407,7 @@ func (r *resolver) plugin(p *Plugin) {
 	}
 	p.Config = r.driverConfig(p.Name, p.Settings)
 	switch {
+	case r.config.Only == ServerRole: // its user may not see the program
 	case r.isSet(JoinPath(path, "path")):
 		r.program(JoinPath(path, "path"), p.Path)
 	case !slices.Contains(r.system.drivers, p.Name):

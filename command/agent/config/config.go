@@ -59,6 +59,9 @@ type Config struct {
 	// Plugins has one entry for each plugin block and for each driver in use, sorted by name.
 	Plugins []Plugin `hcl:"plugin,block" json:"plugins"`
 
+	// Only is the role of this process if another one runs the agent's other role.
+	Only Role `json:"-"`
+
 	Dev bool `json:"dev"` // agent -dev: server and client in one process
 	// TempDataDir is set when -dev created DataDir for this run. Nothing removes the directory,
 	// because guests may outlive the agent.

@@ -20,6 +20,7 @@ type Flags struct {
 	TLS     bool   // -tls, of -dev
 	Regions int    // -regions, of -dev
 
+	only    Role // -only
 	noHosts bool // -hosts 0
 
 	// CheckOnly keeps Load from creating the data directory, which could get the wrong owner.
@@ -70,6 +71,14 @@ func NewFlagSet() (*flag.FlagSet, *Flags) {
 	f.bool(set, "insecure", "insecure", "Listen beyond loopback without TLS. Everyone can then control the cluster")
 	f.bool(set, "server", "server.enabled", "Be a server")
 	f.bool(set, "client", "client.enabled", "Be a client")
+	set.Func("only", "Run one `ROLE`, server or client, of an agent that has both. A second process with the same "+
+		"configuration runs the other", func(v string) error {
+		f.only = Role(v)
+		if f.only != ServerRole && f.only != ClientRole {
+			return fmt.Errorf("want server or client")
+		}
+		return nil
+	})
 	set.Func("bootstrap-expect", "Number `N` of servers that start a new cluster together", func(v string) error {
 		n, err := strconv.Atoi(v)
 		if err != nil {

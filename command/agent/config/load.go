@@ -51,6 +51,7 @@ func (l *loader) set(settings ...setting) {
 func Load(f Flags) (*Config, error) {
 	l := newLoader()
 	l.config.Dev, l.checkOnly, l.anyDataDir = f.Dev, f.CheckOnly, f.AnyDataDir
+	l.config.Only = f.only
 	f.checkDev(&l.problems)
 	if f.Dev {
 		l.set(f.devSettings()...)

@@ -51,6 +51,7 @@ func (l *loader) resolve(sys system) {
 	r.vendorData()
 	r.imageRBD()
 	r.roles()
+	r.only()
 	r.gossip()
 	r.endpoints()
 	r.autoTLS()

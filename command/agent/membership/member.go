@@ -57,6 +57,7 @@ type Member struct {
 	mu       sync.Mutex
 	servers  []string // RPC addresses that a server has named
 	answered string   // the server that answered last
+	heard    []string // the result of Gossiped with Follow
 
 	olderRing keyring // from the last answer, if that was older than ring; only Run uses it
 }
@@ -103,6 +104,7 @@ func (m *Member) Register(r *rpc.Server, pool *rpc.Pool, self string, server *cl
 		return
 	}
 	rpc.Handle(r, "Keyring.Rotate", rpc.ServerOnly, m.rpcRotate)
+	rpc.Handle(r, "Member.View", rpc.ServerOnly, m.rpcView)
 	rpc.Handle(r, "Member.Sync", rpc.AnyAgent, m.rpcSync)
 	rpc.Authorize(r, "Member.Sync", m.maySync)
 	if m.authority != nil {

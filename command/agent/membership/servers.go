@@ -46,7 +46,9 @@ func (m *Member) known() (addrs []string, answered string) {
 func (m *Member) Gossiped() (addrs []string) {
 	g := m.gossip.Load()
 	if g == nil {
-		return nil
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return shuffled(slices.Clone(m.heard))
 	}
 	for _, s := range g.Servers() {
 		if s.Tags.RPCAddr != m.self && s.Tags.Region == m.cfg.Region {

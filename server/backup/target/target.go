@@ -35,6 +35,9 @@ const (
 // maxSmallFile bounds the files of the key and the writer, in bytes.
 const maxSmallFile = 64 << 10
 
+// TopNames are the files and folders at the top of a target.
+var TopNames = []string{keyName, writerName, string(Instances), string(Volumes), string(Clouds)}
+
 // ErrDamaged is the cause of the error for a missing or corrupt chunk, and for a corrupt manifest.
 var ErrDamaged = errors.New("damaged")
 

@@ -44,6 +44,9 @@ const (
 	kinds
 )
 
+// FileNames has the name of the current file of each kind.
+var FileNames = [kinds]string{"changes.log", "users.log", "refusals.log"}
+
 // Open starts a log. It returns an error if it cannot open the files.
 func Open(o Options) (*Log, error) {
 	l := &Log{opts: o, lost: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -51,7 +54,7 @@ func Open(o Options) (*Log, error) {
 		[]string{"destination"})}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	for kind, name := range [kinds]string{"changes.log", "users.log", "refusals.log"} {
+	for kind, name := range FileNames {
 		if o.Directory == "" {
 			break
 		}

@@ -80,6 +80,9 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	if h.cfg.Multipath {
 		checks = append(checks, h.checkMultipath(ctx))
 	}
+	if !h.cfg.containers() && h.nvme.Installed() {
+		checks = append(checks, h.checkNVMe(ctx))
+	}
 	if h.cfg.injects() {
 		checks = append(checks, h.checkGuestfish())
 	}

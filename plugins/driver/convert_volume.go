@@ -77,6 +77,7 @@ func snapshotRequestToProto(in *SnapshotRequest) *driverpb.SnapshotRequest {
 		Path:    in.Path,
 		Format:  in.Format,
 		Quiesce: in.Quiesce,
+		Key:     in.Key,
 	}
 }
 
@@ -89,6 +90,7 @@ func snapshotRequestFromProto(in *driverpb.SnapshotRequest) *SnapshotRequest {
 		Path:        in.Path,
 		Format:      in.Format,
 		Quiesce:     in.Quiesce,
+		Key:         in.Key,
 	}
 }
 

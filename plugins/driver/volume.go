@@ -396,6 +396,9 @@ type SnapshotRequest struct {
 	Path    string
 	Format  string // one of Capabilities.ImageFormats
 	Quiesce bool   // freeze the guest's file systems around the moment
+	// Key is set for a guest with encrypted local disks. The file must then be qcow2 with LUKS, and have this
+	// passphrase. Never store or log it.
+	Key []byte
 }
 
 // VolumeSnapshotRequest makes or removes an assisted snapshot of a file-based volume.

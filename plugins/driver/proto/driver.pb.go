@@ -2038,6 +2038,7 @@ type Image struct {
 	VirtualSize   int64                  `protobuf:"varint,5,opt,name=virtual_size,json=virtualSize,proto3" json:"virtual_size,omitempty"`
 	Properties    map[string]string      `protobuf:"bytes,6,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	DiskFormat    string                 `protobuf:"bytes,7,opt,name=disk_format,json=diskFormat,proto3" json:"disk_format,omitempty"`
+	Key           []byte                 `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2119,6 +2120,13 @@ func (x *Image) GetDiskFormat() string {
 		return x.DiskFormat
 	}
 	return ""
+}
+
+func (x *Image) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 type Interface struct {
@@ -4387,6 +4395,7 @@ type SnapshotRequest struct {
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
 	Quiesce       bool                   `protobuf:"varint,4,opt,name=quiesce,proto3" json:"quiesce,omitempty"`
+	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4447,6 +4456,13 @@ func (x *SnapshotRequest) GetQuiesce() bool {
 		return x.Quiesce
 	}
 	return false
+}
+
+func (x *SnapshotRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 type VolumeSnapshotRequest struct {
@@ -6926,7 +6942,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"fileSystem\"6\n" +
 	"\x04File\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
-	"\bcontents\x18\x02 \x01(\fR\bcontents\"\xa9\x02\n" +
+	"\bcontents\x18\x02 \x01(\fR\bcontents\"\xbb\x02\n" +
 	"\x05Image\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
@@ -6937,7 +6953,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"properties\x18\x06 \x03(\v2).kilonova.driver.v1.Image.PropertiesEntryR\n" +
 	"properties\x12\x1f\n" +
 	"\vdisk_format\x18\a \x01(\tR\n" +
-	"diskFormat\x1a=\n" +
+	"diskFormat\x12\x10\n" +
+	"\x03key\x18\b \x01(\fR\x03key\x1a=\n" +
 	"\x0fPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc2\x03\n" +
@@ -7134,12 +7151,13 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x1b\n" +
 	"\tvolume_id\x18\x02 \x01(\tR\bvolumeId\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\"\x8a\x01\n" +
+	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\"\x9c\x01\n" +
 	"\x0fSnapshotRequest\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
 	"\x06format\x18\x03 \x01(\tR\x06format\x12\x18\n" +
-	"\aquiesce\x18\x04 \x01(\bR\aquiesce\"\xbb\x01\n" +
+	"\aquiesce\x18\x04 \x01(\bR\aquiesce\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\fR\x03key\"\xbb\x01\n" +
 	"\x15VolumeSnapshotRequest\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x1b\n" +
 	"\tvolume_id\x18\x02 \x01(\tR\bvolumeId\x12\x1f\n" +

@@ -17,9 +17,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// CheckUpload is Check for data that is not stored yet. It also refuses a truncated ISO 9660 image, an
-// encrypted qcow2 image, and packed data that is called raw, because none boots. Images that are stored
-// already must pass only Check.
+// CheckUpload is Check for data that is not stored yet. It also refuses a truncated ISO 9660 image, and
+// packed data that is called raw, because neither boots. Images that are stored already must pass only
+// Check.
 //
 // A raw disk that is shorter than its partition table passes: an instance's disk is larger, so one whose
 // last zeros were cut off works.
@@ -33,10 +33,6 @@ func CheckUpload(r io.ReaderAt, size int64, diskFormat, containerFormat string) 
 		return 0, fmt.Errorf("read the image: %w", err)
 	}
 	found := Format(head)
-	if found == QCOW2 && isEncrypted(head) {
-		return 0, structs.Errorf(structs.KindInvalid, "The image data is an encrypted qcow2 image, whose key no "+
-			"host would have. Decrypt it with qemu-img convert.")
-	}
 	if least := LeastSize(head); found == ISO && size < least {
 		return 0, structs.Errorf(structs.KindInvalid, "The image data is truncated: it has %d bytes, but its file "+
 			"system needs %d. Download or copy it again.", size, least)

@@ -51,7 +51,6 @@ func TestCheckUpload(t *testing.T) {
 		"cut iso called raw": {cut, "raw", "bare", "is truncated"},
 		"gzip":               {gzipped(qcow2(3, nil)), "raw", "bare", "is compressed with gzip, and would not boot as raw"},
 		"gzip called ami":    {gzipped(make([]byte, 4096)), "ami", "ami", "is compressed with gzip"},
-		"encrypted":          {with(qcow2(3, nil), map[int]string{35: "\x02"}), "qcow2", "bare", "encrypted qcow2"},
 		"damaged gzip":       {[]byte("\x1f\x8b\x08"), "raw", "bare", "is compressed with gzip"},
 		"declared gzip":      {gzipped(qcow2(3, nil)), "raw", "compressed", ""},
 		"xz":                 {[]byte("\xfd7zXZ\x00\x00\x04"), "raw", "bare", "is compressed with xz"},

@@ -179,7 +179,7 @@ func (j *job) check(r io.ReaderAt, size int64, i *images.Image) (int64, error) {
 		}
 		j.format = info.Formats[0]
 	}
-	if j.task.Source != nil || i.Encrypted { // another region has accepted it already, or a host has written it
+	if j.task.Source != nil { // another region has accepted it already
 		return inspect.Check(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
 	}
 	return inspect.CheckUpload(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)

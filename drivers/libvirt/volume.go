@@ -272,7 +272,7 @@ func (h *host) awaitRelease(ctx context.Context, g *guest, disk *libvirtxml.Doma
 			return true, err
 		}
 		switch {
-		case refusal != nil && !strings.Contains(refusal.Error(), "in the process of unplug"):
+		case refusal != nil && !unplugMustWait(refusal):
 			return false, refusal
 		case time.Now().After(deadline):
 			return false, driver.Errorf(driver.KindTimeout, "instance %s has not released volume %s within %s; "+

@@ -53,7 +53,7 @@ type agent struct {
 	now    *config.Config // config with the settings that reloads applied; only Run's goroutine uses it
 	ui     cli.Ui
 	logger hclog.InterceptLogger
-	locks  []*os.File
+	locks  []io.Closer
 
 	history  native.History
 	problems *problem.Finder

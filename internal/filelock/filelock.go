@@ -9,16 +9,22 @@ import (
 // ErrHeld means that another process has the lock.
 var ErrHeld = errors.New("another process works there")
 
+// Lock is a locked file.
+type Lock struct{ file *os.File }
+
+// Close ends the lock.
+func (l *Lock) Close() error { return errors.Join(unlock(l.file), l.file.Close()) }
+
 // Take creates a file if necessary, and locks it without waiting. The lock ends when the result is closed, or with
 // the process, however that ends.
-func Take(path string) (*os.File, error) {
+func Take(path string) (*Lock, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	err = tryLock(f)
 	if err == nil {
-		return f, nil
+		return &Lock{f}, nil
 	}
 	_ = f.Close()
 	if errors.Is(err, errWouldWait) {

@@ -39,7 +39,7 @@ func Resumable(dir string) bool {
 }
 
 // lockStaging creates the staging folder if necessary, and keeps a second extraction out of it.
-func lockStaging(dir string) (*os.File, error) {
+func lockStaging(dir string) (*filelock.Lock, error) {
 	staging := filepath.Join(dir, stagingFolder)
 	// In a folder of someone else, a link could lead the data anywhere.
 	closed, err := secretfile.CheckDir(staging)

@@ -242,9 +242,13 @@ func (j *job) fetch(ctx context.Context) error {
 		return structs.Errorf(structs.KindInvalid, "image %s was deleted before the host fetched it", id)
 	}
 	var err error
-	if j.image, err = j.get(ctx, j.work.Image); err == nil {
-		err = j.fetchKernel(ctx)
+	if j.image, err = j.get(ctx, j.work.Image); err != nil {
+		return err
 	}
+	if j.image != nil {
+		j.image.Key = j.work.ImageKey
+	}
+	err = j.fetchKernel(ctx)
 	j.fetched = err == nil
 	return err
 }

@@ -237,3 +237,11 @@ func containerRefusals(t *testing.T, b *testBed) {
 	_, err := ParseConfig(&driver.Configuration{Settings: []byte(`{"virt_type": "lxc", "images_type": "raw"}`)})
 	require.ErrorContains(t, err, "images_type does not apply")
 }
+
+func TestContainerHostTakesOnlyAutomaticDiskIO(t *testing.T) {
+	t.Parallel()
+	_, err := ParseConfig(&driver.Configuration{Settings: []byte(`{"virt_type": "lxc", "disk_io": "auto"}`)})
+	require.NoError(t, err)
+	_, err = ParseConfig(&driver.Configuration{Settings: []byte(`{"virt_type": "lxc", "disk_io": "native"}`)})
+	require.ErrorContains(t, err, "disk_io does not apply")
+}

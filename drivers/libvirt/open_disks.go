@@ -126,7 +126,7 @@ func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
 	}
 	unlock = sync.OnceFunc(unlock)
 	defer unlock()
-	defer h.watch.add(g.id) // to log out of iSCSI volumes
+	defer h.watch.add(g.id) // to disconnect iSCSI and NVMe volumes
 	ctx, closed := h.opened.add(ctx, g.id)
 	defer closed()
 	var useErr error
@@ -265,7 +265,7 @@ func (o *opening) sources(ctx context.Context) ([]disktool.Source, error) {
 	return sources, nil
 }
 
-// connectVolumes logs in to the iSCSI volumes with several paths, and replaces them by their devices.
+// connectVolumes connects the volumes that have a domain.UnitPath, and replaces them by their devices.
 func (o *opening) connectVolumes(ctx context.Context, sources []disktool.Source) error {
 	h, id := o.host, o.guest.id
 	for i, s := range sources {
@@ -281,14 +281,15 @@ func (o *opening) connectVolumes(ctx context.Context, sources []disktool.Source)
 	return nil
 }
 
-// withUnit returns an iSCSI volume with several paths as its block device, and any other volume as it is.
+// withUnit returns a volume that has a domain.UnitPath as its block device, and any other volume as it is.
 func withUnit(id string, v *driver.Volume) *driver.Volume {
 	path := domain.UnitPath(id, v)
 	if path == "" {
 		return v
 	}
 	device := *v
-	device.ISCSI, device.Block = nil, &driver.BlockVolume{Path: path}
+	device.ISCSI, device.NVMe = nil, nil
+	device.Block = &driver.BlockVolume{Path: path}
 	return &device
 }
 

@@ -171,7 +171,9 @@ func (l *lan) bootWith(number int, emulator ...string) *machine {
 		"-cpu", processor, "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
 		"-kernel", built(t, "host-image/kernel"), "-initrd", built(t, "host-image/ramdisk"),
 		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off intel_iommu=on iommu=pt "+
-			"systemd.hostname="+name,
+			// Beside other work the machine is too slow for systemd's limits.
+			"systemd.default_timeout_start_sec=20min systemd.default_device_timeout_sec=20min "+
+			"systemd.service_watchdogs=0 systemd.hostname="+name,
 		"-drive", "if=virtio,cache=unsafe,file="+disk, "-device", "virtio-rng-pci",
 		"-netdev", "tap,id=card,script=no,downscript=no,ifname="+name,
 		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", number))...)

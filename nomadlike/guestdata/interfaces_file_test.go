@@ -42,3 +42,18 @@ iface eth2 inet6 static
     dns-nameservers fd00::6
 `, string(g.InterfacesFile()))
 }
+
+// The addresses of an external Neutron have not passed our API, which refuses zones.
+func TestInterfacesFileHasNoTextOfUsers(t *testing.T) {
+	t.Parallel()
+	const text = "$(reboot)\n    up reboot"
+	a := netip.MustParseAddr("fd00::1%" + text)
+	cidr := netip.MustParsePrefix("fd00::/64")
+	g := &Guest{Name: text, Hostname: text, Interfaces: []Interface{{Device: text, MAC: text, Tag: text,
+		FixedIPs: []networks.FixedIP{{Address: a}},
+		Subnets: []networks.Subnet{{Resource: networks.Resource{Name: text}, CIDR: cidr, NoDHCP: true, Gateway: a,
+			NameServers: []netip.Addr{a}, HostRoutes: []networks.Route{{Destination: cidr, NextHop: a}}}}}}}
+	file := string(g.InterfacesFile())
+	require.Contains(t, file, "    up ip route replace fd00::/64 via fd00::1 dev eth0\n")
+	require.NotContains(t, file, "reboot")
+}

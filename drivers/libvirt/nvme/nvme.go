@@ -90,7 +90,8 @@ func (i *Initiator) Connect(ctx context.Context, use string, volume *driver.Volu
 			lost = append(lost, fmt.Errorf("portal %s: %w", p.Portal, err))
 		}
 	}
-	if len(lost) == len(paths) {
+	// A controller that is not live may be so in a moment.
+	if !slices.ContainsFunc(paths, func(p path) bool { return i.controller(p.route) != "" }) {
 		return nil, errors.Join(lost...)
 	}
 	var device string
@@ -121,8 +122,8 @@ func (i *Initiator) recordPaths(use string, v *driver.NVMeVolume, hostNQN string
 	return paths, i.Record(use, paths)
 }
 
-// Disconnect ends a use, and removes the controllers that no other use has. It keeps those of the operator:
-// controllers that it has not made, and those with a namespace that the host itself uses.
+// Disconnect ends a use, and removes the controllers that it has made and no other use has. While the host itself
+// uses a namespace of such a controller, that stays, and so does the record of the use: call it again later.
 func (i *Initiator) Disconnect(ctx context.Context, use string) error {
 	unlock, err := i.Lock(ctx)
 	if err != nil {
@@ -140,15 +141,23 @@ func (i *Initiator) Disconnect(ctx context.Context, use string) error {
 	if err := i.Unlink(use); err != nil {
 		return err
 	}
+	claimed := false
 	for _, p := range paths {
 		controller := i.controller(p.route)
 		shared := slices.ContainsFunc(others, func(o path) bool { return o.route == p.route })
-		if controller == "" || shared || p.Foreign || slices.ContainsFunc(devices(controller), i.claimed) {
+		if controller == "" || shared || p.Foreign {
+			continue
+		}
+		if slices.ContainsFunc(devices(controller), i.claimed) {
+			claimed = true
 			continue
 		}
 		if err := unit.Write("1", controller, "delete_controller"); err != nil {
 			return err
 		}
+	}
+	if claimed {
+		return nil
 	}
 	return i.Forget(use)
 }

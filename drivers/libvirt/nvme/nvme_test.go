@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -121,6 +122,24 @@ func TestOperatorsControllerStays(t *testing.T) {
 	}
 	require.False(t, m.disconnect("one"))
 	require.False(t, m.disconnect("two"))
+}
+
+func TestConnectAwaitsAControllerThatResets(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.Wait = time.Minute
+	m.addController()
+	m.put(map[string]string{ctl + "state": "resetting\n"})
+	done := make(chan error, 1)
+	go func() {
+		_, err := m.Connect(t.Context(), "use", &driver.Volume{
+			NVMe: &driver.NVMeVolume{Portals: []string{"192.0.2.1:4420"}, NQN: "nqn.v", NSID: 1}})
+		done <- err
+	}()
+	require.Eventually(t, func() bool { return unit.Read(m.Root, ctl, "rescan_controller") == "1" || len(done) > 0 },
+		time.Minute, time.Millisecond)
+	m.put(map[string]string{ctl + "state": "live\n"})
+	require.NoError(t, <-done)
 }
 
 func TestNoLinkToAnotherNamespace(t *testing.T) {

@@ -1,9 +1,11 @@
 package local
 
 import (
+	"errors"
 	"hash/crc32"
 	"io/fs"
 	"os"
+	"syscall"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 )
@@ -24,17 +26,19 @@ const (
 	groupEnters fs.FileMode = 0o750
 )
 
-// checkDaemonUsers reports whether the agent can give daemons other users.
+// checkDaemonUsers reports whether the agent gives daemons other users. Only the kernel's refusal of the user says
+// no: a passing error, such as a missing program, must not leave them root for the life of the agent.
 func (s *Store) checkDaemonUsers() bool {
 	if os.Geteuid() != 0 {
 		return false
 	}
 	err := qsd.CheckUser(firstDaemonUser)
-	if err != nil {
+	refused := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL)
+	if refused {
 		s.cfg.Logger.Warn("storage daemons that listen on the network run as root (want CAP_SETUID, CAP_SETGID, "+
 			"CAP_KILL and the user ids of the whole machine)", "error", err)
 	}
-	return err == nil
+	return !refused
 }
 
 // daemonUser returns the id of the volume's user and group, or 0 if its daemons keep the agent's.

@@ -69,3 +69,11 @@ func TestDaemonsOnTheNetworkHaveNoPrivileges(t *testing.T) {
 		require.False(t, may(t, user, "-x", filepath.Dir(layer)))
 	}
 }
+
+func TestMissingProgramLeavesNoDaemonRoot(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testtool.Missing(t, "needs root")
+	}
+	t.Setenv("PATH", t.TempDir())
+	require.True(t, new(Store).checkDaemonUsers())
+}

@@ -130,7 +130,7 @@ func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
 	ctx, closed := h.opened.add(ctx, g.id)
 	defer closed()
 	var useErr error
-	o := &opening{host: h, guest: g, req: req, unlock: unlock}
+	o := &opening{verb: "open the disks of", host: h, guest: g, req: req, unlock: unlock}
 	err = o.run(ctx, func(ctx context.Context, disks []driver.OpenedDisk) error {
 		o.result.Disks = disks
 		useErr = use(ctx, &o.result)
@@ -142,8 +142,9 @@ func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
 	return cmp.Or(context.Cause(ctx), fileError(o.what(), err))
 }
 
-// opening is the state of one OpenDisks.
+// opening is the state of one OpenDisks, or of a Snapshot that needs a scratch file.
 type opening struct {
+	verb   string // for errors
 	host   *host
 	guest  *guest
 	req    *driver.OpenDisksRequest
@@ -151,7 +152,7 @@ type opening struct {
 	result driver.OpenedDisks
 }
 
-func (o *opening) what() string { return describe("open the disks of", o.guest.id) }
+func (o *opening) what() string { return describe(o.verb, o.guest.id) }
 
 func (o *opening) run(ctx context.Context, use func(context.Context, []driver.OpenedDisk) error) error {
 	h, g := o.host, o.guest

@@ -86,7 +86,8 @@ func (h *host) snapshotPlain(ctx context.Context, g *guest, p power, root *domai
 func (h *host) snapshotEncrypted(ctx context.Context, g *guest, p power, root *domain.Disk, path string,
 	req *driver.SnapshotRequest) error {
 	if p.on() {
-		o := &opening{host: h, guest: g, req: &driver.OpenDisksRequest{Quiesce: req.Quiesce}, unlock: func() {}}
+		o := &opening{verb: "snapshot", host: h, guest: g, req: &driver.OpenDisksRequest{Quiesce: req.Quiesce},
+			unlock: func() {}}
 		defer h.releaseScratch(g)
 		watched, stop := o.watchSpace(ctx)
 		copies, err := o.copyToScratch(watched, p, []disktool.Source{{Name: driver.RootDisk, Disk: root}},

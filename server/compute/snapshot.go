@@ -141,7 +141,7 @@ func (s *Service) newImage(rd state.Reader, ins *instances.Instance, name string
 		delete(properties, name)
 	}
 	properties["image_type"] = "snapshot"
-	if ins.Encrypted() && !ins.Flavor.RootOnVolume { // so that the image boots with any flavor
+	if ins.Encrypted() && !ins.Flavor.RootOnVolume { // so that the flavor need not ask for it
 		properties["hw_ephemeral_encryption"] = "true"
 	}
 	maps.Copy(properties, metadata)

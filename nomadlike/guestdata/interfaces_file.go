@@ -24,6 +24,9 @@ func (g *Guest) InterfacesFile() []byte {
 				family = "inet6"
 			}
 			text = fmt.Appendf(text, "iface eth%d %s %s\n", n, family, methodOf(s))
+			if methodOf(s) == "dhcp" && ip.Address.Is4() && s.Gateway.IsValid() {
+				routed[family] = true // the lease names the gateway
+			}
 			if methodOf(s) != "static" {
 				continue
 			}

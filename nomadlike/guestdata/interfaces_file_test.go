@@ -29,7 +29,6 @@ auto eth1
 iface eth1 inet static
     address 10.1.0.5
     netmask 255.255.0.0
-    gateway 10.1.0.1
     mtu 1450
     dns-nameservers 10.1.0.6
 
@@ -41,6 +40,8 @@ iface eth2 inet6 static
     mtu 1450
     dns-nameservers fd00::6
 `, string(g.InterfacesFile()))
+	g.Interfaces[0].Subnets[0].Gateway = netip.Addr{}
+	require.Contains(t, string(g.InterfacesFile()), "    gateway 10.1.0.1\n")
 }
 
 // The addresses of an external Neutron have not passed our API, which refuses zones.

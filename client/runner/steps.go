@@ -239,7 +239,7 @@ func (j *job) fetch(ctx context.Context) error {
 		return nil
 	}
 	if j.work.Image == nil {
-		return structs.Errorf(structs.KindInvalid, "image %s was deleted before the host fetched it", id)
+		return structs.Errorf(structs.KindInvalid, "image %s was deleted, so the host cannot fetch it", id)
 	}
 	var err error
 	if j.image, err = j.get(ctx, j.work.Image); err != nil {

@@ -110,7 +110,8 @@ func takeImage(caller policy.Caller, spec *CreateSpec, ins *instances.Instance, 
 	}
 	if img.Encrypted && !ins.Flavor.HardwareInput(img.Properties).Encrypted() {
 		return invalid("Image %s is encrypted, and the disks of the instance would not be (want a flavor with "+
-			"hw:ephemeral_encryption=true, or hw_ephemeral_encryption=true on the image).", img.ID)
+			"hw:ephemeral_encryption=true, or one without that key and hw_ephemeral_encryption=true on the image).",
+			img.ID)
 	}
 	if ins.DiskConfig, err = diskConfig(img, spec.DiskConfig); err != nil {
 		return err

@@ -60,9 +60,10 @@ func (r *resident) requireHiddenMarker() {
 
 func (r *resident) checkEncryptedShelve() {
 	r.shell.run("touch /after-snapshot && sync")
-	_, other := r.hosts()
+	own, other := r.hosts()
 	r.do("shelve", "SHELVED_OFFLOADED")
-	r.s.run("--os-compute-api-version", "2.91", "server", "unshelve", "--host", other.name, residentName)
+	r.s.run("compute", "service", "set", "--disable", own.name, "nova-compute") // the client cannot name a host
+	r.do("unshelve", "ACTIVE")
 	r.waitIdle()
 	require.Equal(r.t, other.name, r.s.server(residentName).Host)
 	r.requireOneGuest()

@@ -80,6 +80,7 @@ func (r *resident) checkEncryptedImage() {
 
 	r.s.run("server", "delete", "--wait", residentName)
 	r.s.run("server", "create", "--image", "snap", "--flavor", "small", "--network", "red", "--wait", residentName)
+	waitBooted(r.s, residentName, "source=openstack")
 	r.shell = r.floatingIP(r.s, residentName, r.shell.key)
 	r.requireHiddenMarker()
 	r.shell.refuse("test -e /after-snapshot")

@@ -136,7 +136,6 @@ func imageToProto(in *Image) *driverpb.Image {
 		VirtualSize: in.VirtualSize,
 		Properties:  in.Properties,
 		DiskFormat:  in.DiskFormat,
-		Key:         in.Key,
 	}
 }
 
@@ -152,7 +151,6 @@ func imageFromProto(in *driverpb.Image) *Image {
 		VirtualSize: in.VirtualSize,
 		Properties:  in.Properties,
 		DiskFormat:  in.DiskFormat,
-		Key:         in.Key,
 	}
 }
 

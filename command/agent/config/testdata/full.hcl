@@ -407,8 +407,7 @@ client {
   simulated_hosts    = 4
   cpu_metrics        = true
 
-  config_drive_format     = "vfat"
-  config_drive_interfaces = true
+  config_drive_format = "vfat"
 
   image_rbd {
     pools     = ["images"]

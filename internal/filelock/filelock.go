@@ -9,10 +9,10 @@ import (
 // ErrHeld means that another process has the lock.
 var ErrHeld = errors.New("another process works there")
 
-// Lock is a locked file.
+// Lock is the exclusive lock on a file that Take returns. The holder must close it.
 type Lock struct{ file *os.File }
 
-// Close ends the lock.
+// Close releases the lock, so that Take can succeed again at once. It does not remove the file.
 func (l *Lock) Close() error { return errors.Join(unlock(l.file), l.file.Close()) }
 
 // Take creates a file if necessary, and locks it without waiting. The lock ends when the result is closed, or with

@@ -57,6 +57,8 @@ type Config struct {
 	ConfigDrives      string
 	ConfigDriveFormat configdrive.Format    // "" is ISO 9660
 	VendorData        *guesthttp.VendorData // for config drives; may be nil
+	// ConfigDriveInterfaces adds guestdata.Guest.NetworkConfig to config drives.
+	ConfigDriveInterfaces bool
 	// Outputs is the directory for the output of jobs' commands. It is set with ConfigDrives.
 	Outputs string
 	// VeNCrypt, if set, is required of VNC consoles on TCP ports. See console.Dialer.

@@ -71,6 +71,9 @@ func (d configDrives) write(ctx context.Context, path string, ins *instances.Ins
 	if g.AdminPassword = password; h.switches != nil {
 		g.Interfaces = guestdata.WithoutDHCP(g.Interfaces)
 	}
+	if h.c.cfg.ConfigDriveInterfaces {
+		g.NetworkConfig = g.InterfacesFile()
+	}
 	if err := os.MkdirAll(h.c.cfg.ConfigDrives, 0o711); err != nil {
 		return "", err
 	}

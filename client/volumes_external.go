@@ -50,6 +50,8 @@ func (g guestVolumes) Disk(ctx context.Context, d *volumes.GuestDisk) (*driver.V
 		v.RBD = &driver.RBDVolume{Monitors: r.Monitors, Pool: r.Pool, Image: r.Image, User: r.User}
 	} else if i := info.ISCSI; i != nil {
 		v.ISCSI = iscsiVolume(i, connector.Initiator, multipath)
+	} else if info.NVMe != nil {
+		v.NVMe = new(driver.NVMeVolume(*info.NVMe))
 	} else if info.NFS != nil {
 		v.NFS = new(driver.NFSVolume(*info.NFS))
 	} else {
@@ -95,8 +97,10 @@ func (g guestVolumes) connector(ctx context.Context) (c volumes.Connector, multi
 		return c, false, err
 	}
 	c.Initiator = cmp.Or(own.InitiatorName, c.Initiator)
-	return c, own.Multipath, g.h.announceSystem(ctx,
-		connectorSystem{own.Attributes["os_type"], own.Attributes["platform"], own.Multipath})
+	return c, own.Multipath, g.h.announceSystem(ctx, connectorSystem{
+		osType: own.Attributes["os_type"], platform: own.Attributes["platform"], multipath: own.Multipath,
+		nqn: own.Attributes["nqn"], nvmeHostID: own.Attributes["nvme_hostid"],
+		nvmeMultipath: own.Attributes["nvme_native_multipath"]})
 }
 
 // connectorSystem is the operating system in a connector; "" for the default. The leader reads it from the
@@ -104,6 +108,8 @@ func (g guestVolumes) connector(ctx context.Context) (c volumes.Connector, multi
 type connectorSystem struct {
 	osType, platform string
 	multipath        bool
+
+	nqn, nvmeHostID, nvmeMultipath string
 }
 
 // addTo returns the attributes with the system.
@@ -114,6 +120,11 @@ func (s connectorSystem) addTo(attributes map[string]string) map[string]string {
 	all := map[string]string{volumes.AttributeOSType: s.osType, volumes.AttributePlatform: s.platform}
 	if s.multipath {
 		all[volumes.AttributeMultipath] = "true"
+	}
+	if s.nqn != "" {
+		all[volumes.AttributeNQN] = s.nqn
+		all[volumes.AttributeNVMeHostID] = s.nvmeHostID
+		all[volumes.AttributeNVMeMultipath] = s.nvmeMultipath
 	}
 	maps.Copy(all, attributes)
 	return all

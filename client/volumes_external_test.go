@@ -37,12 +37,14 @@ func TestCephKey(t *testing.T) {
 func TestExternalVolumesFitTheDriver(t *testing.T) {
 	t.Parallel()
 	w, n := steadyWorld(t), newNode(t, "a")
-	n.script(t, `,"volume_kinds":["iscsi","smb","nfs"]`)
-	n.drv.connector = map[string]string{"os_type": "win32", "platform": "AMD64"}
+	n.script(t, `,"volume_kinds":["iscsi","smb","nfs","nvme"]`)
+	n.drv.connector = map[string]string{"os_type": "win32", "platform": "AMD64", "nqn": "nqn.a",
+		"nvme_hostid": "id", "nvme_native_multipath": "true"}
 	smb := volumes.SMBInfo{Share: `\\files\v`, File: "v.vhdx", Format: "vhdx", User: "u", Password: "s3cret"}
 	w.front.mu.Lock()
 	w.front.connections = map[structs.AttachmentID]volumes.ConnectionInfo{"smb": {SMB: &smb},
 		"nfs":   {NFS: &volumes.NFSInfo{Server: "files"}},
+		"nvme":  {NVMe: &volumes.NVMeInfo{NQN: "nqn.v", NSID: 10}},
 		"iscsi": {ISCSI: &volumes.ISCSIInfo{}}, "rbd": {RBD: &volumes.RBDInfo{User: "cinder"}}}
 	w.front.mu.Unlock()
 	h := w.agent(n).hosts[n.id]
@@ -59,8 +61,13 @@ func TestExternalVolumesFitTheDriver(t *testing.T) {
 	v, err = disk("nfs")
 	require.NoError(t, err)
 	require.Equal(t, "files", v.NFS.Server)
+	v, err = disk("nvme")
+	require.NoError(t, err)
+	require.Equal(t, &driver.NVMeVolume{NQN: "nqn.v", NSID: 10}, v.NVMe)
+	require.Subset(t, w.host(n).Attributes, map[string]string{volumes.AttributeNQN: "nqn.a",
+		volumes.AttributeNVMeHostID: "id", volumes.AttributeNVMeMultipath: "true"})
 	_, err = disk("rbd")
-	require.ErrorContains(t, err, "is reached by rbd, which the driver fake cannot attach (it has [iscsi smb nfs])")
+	require.ErrorContains(t, err, "is reached by rbd, which the driver fake cannot attach (it has [iscsi smb nfs nvme])")
 }
 
 func TestOnlyMultipathHostsGetPaths(t *testing.T) {

@@ -19,14 +19,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// debianMirror serves the image of scripts/debian-guest at the path that Debian's own has.
-func debianMirror(t *testing.T) string {
+// debianImage builds the image of scripts/debian-guest, and returns its path.
+func debianImage(t *testing.T) string {
 	t.Helper()
 	dir, err := filepath.Abs("../build/debian-guest")
 	require.NoError(t, err)
 	out, err := exec.Command("../scripts/debian-guest/build", dir).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	disk, err := os.Open(filepath.Join(dir, "disk.qcow2"))
+	return filepath.Join(dir, "disk.qcow2")
+}
+
+// debianMirror serves debianImage at the path that Debian's own has.
+func debianMirror(t *testing.T) string {
+	t.Helper()
+	disk, err := os.Open(debianImage(t))
 	require.NoError(t, err)
 	defer disk.Close()
 	sum := sha512.New()

@@ -69,6 +69,7 @@ func TestGuestData(t *testing.T) {
 	drive := boot("drive", "config-drive", "10.2.0.12", "--config-drive", "true")
 	drive.run(hasPassword("drive-s3cret"))
 	drive.run("ping -c 1 -W 2 10.2.0.11")
+	require.Contains(t, drive.run("page content/0000"), "iface eth1 inet static\n    address 10.2.0.12\n")
 
 	// Both guests were built without the agent that their image announces.
 	_, refusal := s.try("server", "set", "--password", "refused-s3cret", "drive")
@@ -129,7 +130,10 @@ func useVendorDataAndVFAT(f *site) {
 	f.t.Cleanup(func() { _ = vendor.Close() })
 	path := filepath.Join(a.dir, "guest-data.hcl")
 	require.NoError(f.t, os.WriteFile(path, fmt.Appendf(nil, `
-client { config_drive_format = "vfat" }
+client {
+  config_drive_format     = "vfat"
+  config_drive_interfaces = true
+}
 plugin "libvirt" {
   config { inject_by_agent = true }
 }

@@ -21,17 +21,33 @@ import (
 func TestVPN(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "/usr/sbin/openvpn")
-	f := newSite(t, 1, 2, func(f *site) {
-		f.servers[0].configure("server {\n vpn {\n image = \"vpn\"\n flavor = \"small\"\n }\n}")
-	})
-	s := f.stock(f.servers[0])
-	s.quick = true
-	f.prepareGuests(s)
 	build := exec.Command("../scripts/guest-image/build", "../build/vpn-image")
 	build.Env = append(os.Environ(), "KILONOVA_GUEST_VPN=1")
 	image, err := build.Output()
 	require.NoError(t, err)
-	s.run("image", "create", "--public", "--disk-format", "qcow2", "--file", strings.TrimSpace(string(image)), "vpn")
+	checkVPN(t, strings.TrimSpace(string(image)), "--ram 128 --disk 1", "user_data exit=0", 5*time.Minute)
+}
+
+// TestCloudInitRunsVPN is TestVPN on Debian, where the script installs a unit of systemd.
+func TestCloudInitRunsVPN(t *testing.T) {
+	if !*long {
+		t.Skip("needs -long")
+	}
+	t.Parallel()
+	testtool.Need(t, "/usr/sbin/openvpn")
+	checkVPN(t, debianImage(t), "--ram 512 --disk 3", "multi-user.target.wants/kilonova-vpn.service", 20*time.Minute)
+}
+
+// checkVPN runs the VPN on an image and a flavor. Its console must show the text installed within bootTime.
+func checkVPN(t *testing.T, image, flavor, installed string, bootTime time.Duration) {
+	f := newSite(t, 1, 2, func(f *site) {
+		f.servers[0].configure("server {\n vpn {\n image = \"vpn\"\n flavor = \"vpn\"\n }\n}")
+	})
+	s := f.stock(f.servers[0])
+	s.quick = true
+	f.prepareGuests(s)
+	s.run(strings.Fields("flavor create vpn " + flavor)...)
+	s.run("image", "create", "--public", "--disk-format", "qcow2", "--file", image, "vpn")
 	s.run("server", "create", "--image", "guest", "--flavor", "small", "--nic", "net-id=red,v4-fixed-ip=10.1.0.11",
 		"db")
 	bin, err := binary()
@@ -62,7 +78,9 @@ func TestVPN(t *testing.T) {
 		}
 	}
 	alice, bob := connect(20, "vpn", "create", "-network", "red", "alice"), connect(21, "vpn", "profile", "bob")
-	require.Contains(t, waitBooted(s, "kilonova-vpn", "source=openstack"), "user_data exit=0")
+	waitConsole(s, "kilonova-vpn", bootTime, "the script has run", func(console string) bool {
+		return strings.Contains(console, installed)
+	})
 	eventually(t, 3*time.Minute, "alice connects", alice)
 	eventually(t, time.Minute, "bob connects", bob)
 
@@ -77,7 +95,7 @@ func TestVPN(t *testing.T) {
 		return alice()
 	})
 	s.run("server", "reboot", "--wait", "kilonova-vpn")
-	eventually(t, 4*time.Minute, "alice connects after a reboot", alice)
+	eventually(t, bootTime, "alice connects after a reboot", alice)
 	require.Error(t, bob())
 
 	cli.run(bin, "vpn", "delete")

@@ -56,8 +56,8 @@ overrides:
   deb:
     depends: [systemd, kmod, ca-certificates]
     recommends: [libvirt-daemon-system, qemu-system-x86, qemu-utils, ovmf, haproxy]
-    suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools, ceph-common]
+    suggests: [qemu-block-extra, swtpm-tools, python3-openstackclient, open-iscsi, multipath-tools, nvme-cli, ceph-common]
   rpm:
     depends: [systemd, kmod, ca-certificates]
     recommends: [libvirt-daemon-kvm, libvirt-client, qemu-img, edk2-ovmf, kernel-modules-extra, haproxy]
-    suggests: [swtpm-tools, iscsi-initiator-utils, device-mapper-multipath]
+    suggests: [swtpm-tools, iscsi-initiator-utils, device-mapper-multipath, nvme-cli]

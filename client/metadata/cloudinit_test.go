@@ -20,6 +20,7 @@ import (
 // network configuration that it makes of it.
 const cloudInit = `
 import json, sys
+from cloudinit.net import eni
 from cloudinit.sources.DataSourceConfigDrive import read_config_drive
 from cloudinit.sources.DataSourceOpenStack import read_metadata_service
 from cloudinit.sources.helpers import ec2, openstack
@@ -33,35 +34,80 @@ else:
     found = read_config_drive(place)
 macs = {l["ethernet_mac_address"]: "eth%d" % i for i, l in enumerate(found["networkdata"]["links"])}
 found["network"] = openstack.convert_net_json(found["networkdata"], known_macs=macs)
+if "network_config" in found:
+    found["interfaces"] = eni.convert_eni_data(found["network_config"])
 json.dump(found, sys.stdout, default=lambda b: b.decode("latin1"))
 `
 
-func TestCloudInit(t *testing.T) {
-	testtool.Slow(t)
-	t.Parallel()
+// readWithCloudInit returns the output of the script cloudInit.
+func readWithCloudInit(t *testing.T, place string) []byte {
+	t.Helper()
 	const python = "/usr/bin/python3" // Debian's package is for this one
 	if err := exec.Command(python, "-c", "import cloudinit").Run(); err != nil {
 		testtool.Missing(t, "cloud-init is not installed")
 	}
+	cmd := exec.Command(python, "-c", cloudInit, place)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	require.NoError(t, err, place)
+	return out
+}
+
+// mountDrive returns a directory with the files of a guest's config drive.
+func mountDrive(t *testing.T, g *guestdata.Guest) string {
+	t.Helper()
+	mounted := t.TempDir()
+	for _, f := range g.Drive() {
+		path := filepath.Join(mounted, filepath.FromSlash(f.Path))
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		require.NoError(t, os.WriteFile(path, f.Body, 0o600))
+	}
+	return mounted
+}
+
+func TestCloudInit(t *testing.T) {
+	testtool.Slow(t)
+	t.Parallel()
 	h := newHost()
 	h.guest = cloudGuest()
 
 	server := h.service(nil).Server("net")
 	server.Handler = fromGuest(server.Handler)
 
-	mounted := t.TempDir()
-	for _, f := range h.guest.Drive() {
-		path := filepath.Join(mounted, filepath.FromSlash(f.Path))
-		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
-		require.NoError(t, os.WriteFile(path, f.Body, 0o600))
+	for name, place := range map[string]string{"service": serve(t, server), "drive": mountDrive(t, &h.guest)} {
+		checkCloudInit(t, name, readWithCloudInit(t, place))
 	}
-	for name, place := range map[string]string{"service": serve(t, server), "drive": mounted} {
-		cmd := exec.Command(python, "-c", cloudInit, place)
-		cmd.Stderr = os.Stderr
-		out, err := cmd.Output()
-		require.NoError(t, err, name)
-		checkCloudInit(t, name, out)
+}
+
+func TestCloudInitReadsNetworkConfig(t *testing.T) {
+	testtool.Slow(t)
+	t.Parallel()
+	g := cloudGuest()
+	g.Interfaces[0].FixedIPs = g.Interfaces[0].FixedIPs[:1] // its parser takes one family for each interface
+	g.NetworkConfig = g.InterfacesFile()
+
+	type subnet struct {
+		Type, Address, Netmask, Gateway string
+		NameServers                     []string `json:"dns_nameservers"`
 	}
+	type device struct {
+		Name    string
+		Subnets []subnet
+	}
+	var found struct {
+		Files    map[string]string
+		Metadata struct {
+			NetworkConfig json.RawMessage `json:"network_config"`
+		}
+		Interfaces struct{ Config []device }
+	}
+	require.NoError(t, json.Unmarshal(readWithCloudInit(t, mountDrive(t, &g)), &found))
+	require.Equal(t, map[string]string{"/etc/motd": "hello\n"}, found.Files)
+	require.JSONEq(t, `{"name": "network_config", "content_path": "/content/0000"}`,
+		string(found.Metadata.NetworkConfig))
+	require.Equal(t, []device{{"eth0", []subnet{{Type: "dhcp"}}},
+		{"eth1", []subnet{{"static", "192.168.4.9", "255.255.252.0", "192.168.4.1", []string{"192.168.4.2"}}}},
+		{"lo", []subnet{{Type: "loopback"}}}}, found.Interfaces.Config)
 }
 
 func cloudGuest() guestdata.Guest {

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"os"
 	"os/exec"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -28,6 +30,47 @@ func TestSnapshotHasAFormatOfTheDriver(t *testing.T) {
 		require.NoError(t, err, string(out))
 		require.EqualValues(t, 3<<30, j.snapshotSize(), want)
 	}
+}
+
+// ignoresKey is a driver that writes every snapshot in the clear.
+type ignoresKey struct {
+	*scripted
+	key []byte
+}
+
+func (d *ignoresKey) Snapshot(_ context.Context, req *driver.SnapshotRequest) error {
+	d.key = req.Key
+	return os.WriteFile(req.Path, []byte("plain"), 0o600)
+}
+
+func TestPlainSnapshotOfAnEncryptedDiskIsNotUploaded(t *testing.T) {
+	t.Parallel()
+	d := &ignoresKey{scripted: newScripted()}
+	r := New(Config{Driver: d, Scratch: t.TempDir()}) // a call of Upload would panic
+	t.Cleanup(r.Close)
+	j := &job{r: r, work: work("a", instances.OpSnapshot, instances.StepSnapshot)}
+	j.work.Instance.ImageProps, j.work.Key = map[string]string{"hw_ephemeral_encryption": "true"}, []byte("own")
+	_, err := stepSnapshot(t.Context(), j)
+	require.ErrorContains(t, err, "was deleted")
+	require.NoFileExists(t, j.snapshotFile())
+
+	j.work.ImageKey = []byte("key")
+	_, err = stepSnapshot(t.Context(), j)
+	require.NoError(t, err)
+	require.Equal(t, j.work.ImageKey, d.key)
+	require.Equal(t, j.work.Key, d.recovered.Key, "a driver that has restarted needs the instance's key")
+	_, err = stepUpload(t.Context(), j)
+	require.ErrorContains(t, err, "has not encrypted")
+	require.NoFileExists(t, j.snapshotFile())
+}
+
+func TestDriverGetsTheKeyOfTheImage(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, driver.TraitEncryptedImages, hardware.EncryptsImages)
+	j := &job{r: newRig(t, noImages{}, 0).r, work: work("a", instances.OpBuild, instances.StepSpawn)}
+	j.work.ImageKey = []byte("key")
+	require.NoError(t, j.fetch(t.Context()))
+	require.Equal(t, j.work.ImageKey, j.spec().Image.Key)
 }
 
 // preparing is a driver that keeps the image of PrepareMigration.

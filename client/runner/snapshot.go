@@ -42,8 +42,17 @@ func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 	if _, err := os.Stat(j.snapshotFile()); err == nil { // made by an earlier attempt
 		return j.power(ctx), nil
 	}
+	if j.work.Instance.Encrypted() {
+		if j.work.ImageKey == nil {
+			return j.power(ctx), structs.Errorf(structs.KindNotFound, "image %s was deleted meanwhile",
+				j.work.Operation.Args.NewImageID)
+		}
+		if err := j.supplySecrets(ctx, j.spec()); err != nil {
+			return j.power(ctx), err
+		}
+	}
 	err := j.r.cfg.Driver.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *j.ref(), Path: j.snapshotFile(),
-		Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce()})
+		Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce(), Key: j.work.ImageKey})
 	if err != nil {
 		_ = os.Remove(j.snapshotFile())
 	}
@@ -54,27 +63,50 @@ func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 // the flavor has none or the disk is larger.
 func (j *job) snapshotSize() int64 {
 	size := j.work.Instance.Flavor.RootGiB << 30
-	f, err := os.Open(j.snapshotFile())
-	if err != nil {
-		return size
-	}
-	defer func() { _ = f.Close() }()
-	length, err := f.Seek(0, io.SeekEnd)
-	if err != nil || j.snapshotFormat() == "raw" { // a guest can write any header to a raw disk
+	info, length, err := j.inspectSnapshot()
+	if j.snapshotFormat() == "raw" { // a guest can write any header to a raw disk
 		return max(size, length)
 	}
-	info, err := inspect.Inspect(f, length)
 	if err != nil || info.Formats[0] != j.snapshotFormat() {
 		return size
 	}
 	return max(size, info.VirtualSize)
 }
 
+// inspectSnapshot returns the header and the length of the snapshot file.
+func (j *job) inspectSnapshot() (inspect.Info, int64, error) {
+	f, err := os.Open(j.snapshotFile())
+	if err != nil {
+		return inspect.Info{}, 0, err
+	}
+	defer func() { _ = f.Close() }()
+	length, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return inspect.Info{}, 0, err
+	}
+	info, err := inspect.Inspect(f, length)
+	return info, length, err
+}
+
+// upload sends the snapshot file to the servers, unless the driver has ignored its key.
+func (j *job) upload(ctx context.Context) error {
+	if j.work.Instance.Encrypted() {
+		info, _, err := j.inspectSnapshot()
+		if err != nil {
+			return err
+		}
+		if !info.Encrypted {
+			return structs.Errorf(structs.KindNotSupported, "the driver has not encrypted the snapshot")
+		}
+	}
+	return j.r.cfg.Upload(ctx, j.work.Operation.Args.NewImageID, j.snapshotFormat(), j.snapshotFile(),
+		j.snapshotSize())
+}
+
 // stepUpload uploads the snapshot file. It removes the file after success and after an error that
 // is not retried.
 func stepUpload(ctx context.Context, j *job) (instances.PowerState, error) {
-	err := j.r.cfg.Upload(ctx, j.work.Operation.Args.NewImageID, j.snapshotFormat(), j.snapshotFile(),
-		j.snapshotSize())
+	err := j.upload(ctx)
 	if err == nil {
 		return j.power(ctx), os.Remove(j.snapshotFile())
 	}

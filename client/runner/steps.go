@@ -239,12 +239,16 @@ func (j *job) fetch(ctx context.Context) error {
 		return nil
 	}
 	if j.work.Image == nil {
-		return structs.Errorf(structs.KindInvalid, "image %s was deleted before the host fetched it", id)
+		return structs.Errorf(structs.KindInvalid, "image %s was deleted, so the host cannot fetch it", id)
 	}
 	var err error
-	if j.image, err = j.get(ctx, j.work.Image); err == nil {
-		err = j.fetchKernel(ctx)
+	if j.image, err = j.get(ctx, j.work.Image); err != nil {
+		return err
 	}
+	if j.image != nil {
+		j.image.Key = j.work.ImageKey
+	}
+	err = j.fetchKernel(ctx)
 	j.fetched = err == nil
 	return err
 }
@@ -366,10 +370,10 @@ func startOrRecover(ctx context.Context, j *job, spec *driver.InstanceSpec) (ins
 
 // Recover has the driver take over an existing guest again, defining it anew if necessary. The
 // driver may need the guest's image for that; Recover omits the image if it was deleted or
-// replaced.
+// replaced, or is encrypted and so the base of no disk.
 func (r *Runner) Recover(ctx context.Context, spec *driver.InstanceSpec,
 	w instances.Work) (*driver.InstanceStatus, error) {
-	if spec.Image == nil && w.Image != nil && w.Image.SHA512 == w.Instance.ImageSHA512 {
+	if spec.Image == nil && w.Image != nil && w.Image.SHA512 == w.Instance.ImageSHA512 && !w.Image.Encrypted {
 		image, release, err := r.cfg.Images.Get(ctx, w.Image, r.capabilities().ImageFormats)
 		if err != nil {
 			return nil, err

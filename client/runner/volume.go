@@ -123,7 +123,7 @@ func (j *job) prepareVolumes(ctx context.Context, step instances.StepName) (err 
 // needs them and has no specification. Drivers keep secrets in memory only, so a restart loses them.
 func (j *job) supplySecrets(ctx context.Context, spec *driver.InstanceSpec) error {
 	if spec.Key == nil && !slices.ContainsFunc(spec.Volumes, func(v driver.Volume) bool {
-		return v.Encryption != nil || v.RBD != nil || v.ISCSI != nil || v.SMB != nil
+		return v.Encryption != nil || v.RBD != nil || v.ISCSI != nil || v.SMB != nil || v.NVMe != nil
 	}) {
 		return nil
 	}

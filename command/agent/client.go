@@ -52,6 +52,7 @@ func (a *agent) newClient() error {
 		cfg.ConfigDrives = filepath.Join(c.StateDir, "config-drives")
 		cfg.Outputs = filepath.Join(c.StateDir, "outputs")
 		cfg.ConfigDriveFormat, cfg.VendorData = configdrive.Format(c.ConfigDriveFormat), a.vendorData
+		cfg.ConfigDriveInterfaces = c.ConfigDriveInterfaces
 	}
 	if c.VeNCrypt.CAFile != "" {
 		cfg.VeNCrypt = c.VeNCrypt.TLS

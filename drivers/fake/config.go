@@ -120,7 +120,7 @@ func defaults() *Config {
 		},
 		VolumeKinds: []driver.VolumeKind{
 			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
-			driver.VolumeSMB, driver.VolumeNFS,
+			driver.VolumeSMB, driver.VolumeNFS, driver.VolumeNVMe,
 		},
 	}
 }

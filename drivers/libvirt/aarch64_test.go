@@ -3,7 +3,10 @@
 package libvirt
 
 import (
+	"flag"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,4 +45,63 @@ func TestAArch64(t *testing.T) {
 	rebuilt, err := h.Rebuild(t.Context(), x86)
 	must(t, err)
 	require.Regexp(t, `^pc-`, rebuilt.MachineType)
+}
+
+var withARM64 = flag.Bool("arm64", false, "run the test that downloads and boots Debian's arm64 kernel")
+
+// Debian's kernel boots from the root disk, and uses each kind of device.
+func TestAArch64Debian(t *testing.T) {
+	if !*withARM64 {
+		t.Skip("needs -arm64")
+	}
+	b := realBed(t)
+	built, err := script("../../scripts/arm64-guest/build")
+	must(t, err)
+	h := b.host(t, map[string]any{"emulated_architectures": []string{"aarch64"}, "spare_pcie_ports": 1})
+	tap, _ := peerOf(t)
+	spec := b.spec(t, "arm64")
+	spec.VCPUs = 2
+	spec.MemoryMiB = 512
+	spec.ImageProperties = map[string]string{"hw_architecture": "aarch64"}
+	spec.Image = &driver.Image{ID: "arm64", Path: filepath.Join(b.dir, "arm64"), Format: "qcow2"}
+	must(t, copyFile(built, spec.Image.Path))
+	spec.ConfigDrivePath = filepath.Join(b.dir, "arm64.iso")
+	_, err = script("xorriso", "-as", "mkisofs", "-V", "config-2", "-o", spec.ConfigDrivePath, t.TempDir())
+	must(t, err)
+	spec.Interfaces = []driver.Interface{{ID: "p", MAC: "fa:16:3e:00:00:07", Tap: &driver.TapInterface{Device: tap}}}
+	h.create(spec)
+	eventually(t, 10*bootTime, func() string {
+		if text := console(t, h.Driver, spec.InstanceID); !strings.Contains(text, " login: ") {
+			return "no login prompt:\n" + text
+		}
+		return ""
+	})
+
+	l := logIn(t, h.Driver, spec.InstanceID)
+	defer l.close()
+	l.require(`[ "$(uname -m) $(nproc)" = "aarch64 2" ] && [ -d /sys/firmware/efi ]`)
+	l.require("[ -b /dev/vda1 ]")
+	l.await("grep -q config-2 /dev/sr0")
+	l.require("grep virtio /proc/fb")
+	l.await("grep 'USB Keyboard' /proc/bus/input/devices")
+	l.require("ip address add 192.0.2.7/24 dev eth0 && ip link set eth0 up")
+	l.await("ping -c 1 -W 1 192.0.2.1")
+
+	volume := b.blankVolume(t, "vdb")
+	h.attach(spec, volume.Volume)
+	l.await("[ -b /dev/vdb ]")
+	l.require("echo from-arm64 | dd of=/dev/vdb conv=fsync")
+	h.detach(spec, volume.ID)
+	require.Contains(t, readText(t, volume.file)[:512], "from-arm64")
+
+	nic := &driver.InterfaceRequest{InstanceRef: next(spec).InstanceRef, Interface: driver.Interface{ID: "q",
+		MAC: "fa:16:3e:00:00:08", Tap: &driver.TapInterface{Device: makeTap(t, "q")}}}
+	_, err = h.AttachInterface(t.Context(), nic)
+	must(t, err)
+	l.await("[ -e /sys/class/net/eth1 ]")
+	must(t, h.DetachInterface(t.Context(), nic))
+	l.require("[ ! -e /sys/class/net/eth1 ]")
+
+	must(t, h.Stop(t.Context(), &driver.StopRequest{InstanceRef: next(spec).InstanceRef, Timeout: bootTime}))
+	waitConsole(t, h.Driver, spec.InstanceID, "reboot: Power down", 1)
 }

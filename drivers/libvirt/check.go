@@ -71,7 +71,7 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 		daemon.Text += ", but libvirt-guests is disabled, so a shutdown of the host cuts the power of its guests"
 	}
 	checks = []driver.HostCheck{daemon, known.kvm, h.checkSecurity(known), disk}
-	if h.cfg.DiskIO == "auto" || h.cfg.DiskIO == "native" {
+	if !h.cfg.containers() && (h.cfg.DiskIO == "auto" || h.cfg.DiskIO == "native") {
 		checks = append(checks, h.checkAIO(known.host.CacheMode))
 	}
 	if len(h.cfg.EmulatedArchitectures) > 0 && known.kvm.Blocks == "" {
@@ -79,6 +79,9 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	}
 	if h.cfg.Multipath {
 		checks = append(checks, h.checkMultipath(ctx))
+	}
+	if !h.cfg.containers() && h.nvme.Installed() {
+		checks = append(checks, h.checkNVMe(ctx))
 	}
 	if h.cfg.injects() {
 		checks = append(checks, h.checkGuestfish())
@@ -117,7 +120,7 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 
 // checkAIO tests the room for native AIO. An agent makes it when it starts, if it may.
 func (h *host) checkAIO(cache string) driver.HostCheck {
-	if err := h.cfg.CheckCache(cache); err != nil && !h.cfg.containers() {
+	if err := h.cfg.CheckCache(cache); err != nil {
 		return driver.HostCheck{Name: "aio", Text: err.Error() + `; set disk_io = "auto"`,
 			Blocks: driver.AbilityInstances}
 	}

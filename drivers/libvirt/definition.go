@@ -164,7 +164,7 @@ func (h *host) addDisks(ctx context.Context, plan *domain.Plan, def definition) 
 	spec, f, suffix := plan.Spec, folder(plan.Dir), ""
 	if def.rescue {
 		rescue := h.storage.place(spec.InstanceID, domain.Rescue, h.kindFor(spec))
-		rescue.Base, suffix = diskOf(plan.Rescue), rescueSuffix
+		rescue.Base, suffix = baseOf(diskOf(plan.Rescue)), rescueSuffix
 		plan.Disks = append(plan.Disks, *rescue)
 	}
 	if !h.bootsFromVolume(spec) {

@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"context"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/mdev"
@@ -15,4 +16,11 @@ func (h *host) createMediated(ctx context.Context, g *guest) error {
 		return err
 	}
 	return mdev.Host.Create(g.id, domain.MediatedDevicesOf(defined))
+}
+
+// unplugMustWait reports whether QEMU has refused to remove a device only because the guest is still adding or
+// releasing it. A slot of PCI Express, as aarch64 guests have it, blinks for five seconds after a request.
+func unplugMustWait(err error) bool {
+	return err != nil && (strings.Contains(err.Error(), "in the process of unplug") ||
+		strings.Contains(err.Error(), "power indicator blinking"))
 }

@@ -74,6 +74,9 @@ func (h *host) inherits(spec *driver.InstanceSpec) bool {
 }
 
 func diskOf(image *driver.Image) *domain.Disk {
+	if len(image.Key) > 0 {
+		return domain.EncryptedFile(image.Path, image.Key)
+	}
 	return &domain.Disk{Path: image.Path, Format: image.Format}
 }
 
@@ -86,7 +89,7 @@ func (h *host) rootSize(ctx context.Context, spec *driver.InstanceSpec) (int64, 
 	if h.cfg.containers() {
 		return spec.RootGiB * gib, nil
 	}
-	info, err := h.storage.qemuImg.Inspect(ctx, spec.Image)
+	info, err := h.storage.withKind(h.kindFor(spec)).inspect(ctx, spec.Image)
 	if err != nil {
 		return 0, err
 	}

@@ -136,7 +136,7 @@ func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 		},
 		VolumeKinds: []driver.VolumeKind{
 			driver.VolumeFile, driver.VolumeBlock, driver.VolumeNBD, driver.VolumeRBD, driver.VolumeISCSI,
-			driver.VolumeNFS,
+			driver.VolumeNFS, driver.VolumeNVMe,
 		},
 		Traits: []string{"COMPUTE_RESCUE_BFV", "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_MULTI_ATTACH"},
 

@@ -1,17 +1,19 @@
 package libvirt
 
 import (
+	"context"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // kindLUKS is the kind of encrypted disks, whatever images_type says: qcow2 files with LUKS inside. The
-// base image of a root disk stays in the clear, because guests share it.
+// base image of a root disk stays in the clear, because guests share it. An encrypted image is never a base.
 const kindLUKS = "luks"
 
 // storageFor returns the storage that makes the new disks of an instance, and gives the keyring its key.
@@ -28,6 +30,32 @@ func (h *host) kindFor(spec *driver.InstanceSpec) string {
 		return kindLUKS
 	}
 	return h.storage.kind
+}
+
+// inspect reads the header of the image for a new disk. It refuses an encrypted image, unless that comes with its key
+// and the disk will be encrypted too.
+func (s *storage) inspect(ctx context.Context, image *driver.Image) (*disktool.ImageInfo, error) {
+	info, err := s.qemuImg.Inspect(ctx, image)
+	switch keyed := len(image.Key) > 0; {
+	case err != nil:
+		return nil, err
+	case info.Encrypted && !keyed:
+		return nil, invalid("image %s is encrypted, and the cluster does not have its key", image.ID)
+	case keyed && !info.Encrypted:
+		return nil, invalid("image %s has a key, but its data is not encrypted", image.ID)
+	case keyed && s.kind != kindLUKS:
+		return nil, invalid("image %s is encrypted, and the disks of the instance would not be", image.ID)
+	}
+	return info, nil
+}
+
+// baseOf returns the base of a qcow2 disk that is made of an image. That is nil for an encrypted image: the
+// disk is a copy with the instance's key, so that it outlives the image's key. image may be nil.
+func baseOf(image *domain.Disk) *domain.Disk {
+	if image == nil || image.Secret != "" {
+		return nil
+	}
+	return image
 }
 
 // instanceKey returns the key of an instance, or nil. k may be nil.

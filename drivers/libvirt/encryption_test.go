@@ -3,17 +3,22 @@
 package libvirt
 
 import (
+	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -28,9 +33,18 @@ func encrypt(spec *driver.InstanceSpec) *driver.InstanceSpec {
 	return spec
 }
 
+// encryptRoot is encrypt for a guest without further disks.
+func encryptRoot(spec *driver.InstanceSpec) *driver.InstanceSpec {
+	encrypt(spec)
+	spec.EphemeralGiB, spec.SwapMiB = 0, 0
+	return spec
+}
+
 // filesWith returns the files below directories that contain a text.
 func filesWith(text string, dirs ...string) []string {
-	out, _ := exec.Command("grep", append([]string{"-rlaFs", "-D", "skip", text}, dirs...)...).Output()
+	grep := exec.Command("grep", append([]string{"-rlaFs", "-D", "skip", "-f", "-"}, dirs...)...)
+	grep.Stdin = strings.NewReader(text) // so that no command line has it
+	out, _ := grep.Output()
 	return strings.Fields(string(out))
 }
 
@@ -150,6 +164,109 @@ func TestEncryptedGuest(t *testing.T) {
 	require.Zero(t, first.secrets(spec))
 	require.Nil(t, first.keys.instanceKey(id))
 	require.Empty(t, first.files())
+}
+
+// encryptedImage takes a snapshot with a new key.
+func (h *testHost) encryptedImage(spec *driver.InstanceSpec, dir string) *driver.Image {
+	id := uuid.NewString()
+	image := &driver.Image{ID: id, Path: filepath.Join(dir, id), Format: "qcow2", Key: []byte(uuid.NewString())}
+	must(h.t, h.Snapshot(h.t.Context(), &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef,
+		Format: image.Format, Path: image.Path, Key: image.Key}))
+	return image
+}
+
+// searchMeanwhile searches files and command lines for texts again and again, until the function that it returns is
+// called. That returns the findings.
+func searchMeanwhile(t *testing.T, texts []string, dirs ...string) (stop func() []string) {
+	ctx, cancel := context.WithCancel(t.Context())
+	findings := make(chan []string, 1)
+	go func() {
+		var found []string
+		for last := false; !last; {
+			last = !wait.Sleep(ctx, 100*time.Millisecond)
+			for _, text := range texts {
+				found = slices.Concat(found, filesWith(text, dirs...), processes(t, text))
+			}
+		}
+		findings <- found
+	}()
+	return func() []string {
+		cancel()
+		return <-findings
+	}
+}
+
+func TestEncryptedImageOfAGuest(t *testing.T) {
+	b, ctx := realBed(t), t.Context()
+	h, dir := b.host(t, nil), t.TempDir()
+	source := encryptRoot(b.spec(t, "source"))
+	h.create(source)
+	l := logIn(t, h.Driver, source.InstanceID)
+	l.run(`echo secret-$((6*7))-data >/marker; sync`)
+	l.close()
+	stop := searchMeanwhile(t, []string{guestMarker, string(source.Key)}, dir, h.host.cfg.InstancesDir)
+	image := h.encryptedImage(source, dir)
+	require.Empty(t, stop())
+	require.Empty(t, h.guest(source).folder.scratchFiles())
+	require.Equal(t, driver.PowerRunning, h.power(source))
+	h.destroy(source)
+
+	// The image of the running guest becomes a disk, and that an image of a stopped guest.
+	between := encryptRoot(b.spec(t, "between"))
+	between.Image, between.PowerOn = image, false
+	stop = searchMeanwhile(t, []string{guestMarker, string(between.Key), string(image.Key)}, dir,
+		h.host.cfg.InstancesDir)
+	h.create(between)
+	second := h.encryptedImage(between, dir)
+	require.Empty(t, stop())
+	h.destroy(between)
+
+	child := encryptRoot(b.spec(t, "child"))
+	child.PowerOn = false
+	h.create(child)
+	rebuilt, rescue := next(child), next(child)
+	rebuilt.Image, rebuilt.RootGiB = second, 2
+	_, err := h.Rebuild(ctx, rebuilt)
+	must(t, err)
+	require.Equal(t, 2*gib, h.size(child, domain.Root))
+	rescue.Image = image
+	must(t, h.Rescue(ctx, rescue))
+	must(t, errors.Join(os.Remove(image.Path), os.Remove(second.Path)))
+	l = logIn(t, h.Driver, child.InstanceID)
+	l.requireMarkers("1") // of the rescue disk
+	l.require(`mkdir /own; mount /dev/vdb2 /own && grep -q secret-$((6*7))-data /own/marker`)
+	l.close()
+	files, err := h.BackingFiles(ctx, child.InstanceID)
+	must(t, err)
+	require.Empty(t, files, "no disk needs an image or its key")
+	for _, text := range []string{guestMarker, string(image.Key), string(second.Key)} {
+		require.Empty(t, filesWith(text, b.dir, h.host.cfg.InstancesDir, h.host.cfg.StateDir))
+	}
+}
+
+func TestEncryptedImageIsRefusedBeforeADiskIsLost(t *testing.T) {
+	t.Parallel()
+	h, ctx := realBed(t).host(t, nil), t.Context()
+	health, err := h.Fingerprint(ctx)
+	must(t, err)
+	require.Contains(t, waitHealth(t, health, true).Traits, driver.TraitEncryptedImages)
+	secret, plain := encryptRoot(h.bed.blankSpec(t)), h.marked()
+	secret.PowerOn = false
+	h.create(secret)
+	image := h.encryptedImage(secret, t.TempDir())
+	keyless, unencrypted := *image, *plain.Image
+	keyless.Key, unencrypted.Key = nil, image.Key
+	for want, bad := range map[string]*driver.Image{"would not be": image, "does not have its key": &keyless,
+		"is not encrypted": &unencrypted} {
+		spec := next(plain)
+		spec.Image = bad
+		_, err := h.Rebuild(ctx, spec)
+		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, h.Rescue(ctx, spec), want)
+	}
+	h.requireMarks(plain)
+	wantKind(t, h.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: next(plain).InstanceRef, Format: "qcow2",
+		Path: filepath.Join(t.TempDir(), "image"), Key: image.Key}), driver.KindConflict)
 }
 
 func TestEncryptionIsNeverDropped(t *testing.T) {

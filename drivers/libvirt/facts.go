@@ -80,6 +80,9 @@ func (h *host) readFacts(ctx context.Context, s *session) (*facts, error) {
 			return strings.HasPrefix(trait, domain.EncryptionTrait)
 		})
 	}
+	if slices.Contains(f.hardwareTraits, domain.EncryptionTrait) {
+		f.hardwareTraits = append(f.hardwareTraits, driver.TraitEncryptedImages)
+	}
 	f.guestFeatures, err = guestFeatures(s, cfg, virtType, caps)
 	return f, err
 }

@@ -36,7 +36,7 @@ import (
 //	host-id       its id, which outlasts a change of the name
 //	operation     the id of the operation that made the disks
 //	incoming      exists while the disks are being filled by a live migration
-//	backup-N      the copy of a running guest's disk, while OpenDisks needs it (scratch.go)
+//	backup-N.*    the copy of a running guest's disk, while OpenDisks or Snapshot needs it (scratch.go)
 //	backup.sock   where QEMU exports those disks itself (pull.go)
 //	started       touched when the guest was started
 //	held          exists while a guest that an I/O error has paused is to stay paused

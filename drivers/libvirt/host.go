@@ -20,6 +20,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/hub"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nvme"
 	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -43,7 +44,8 @@ type host struct {
 	known  *knownGuests
 
 	storage     *storage
-	initiator   *iscsi.Initiator
+	iscsi       *iscsi.Initiator
+	nvme        *nvme.Initiator
 	credentials credentialFiles
 	unrescued   records  // the definitions of guests from before their rescue
 	departures  records  // of guests that a live migration or Destroy may have taken away
@@ -90,7 +92,8 @@ func bareHost(cfg *Config, log hclog.Logger) *host {
 		agents: newSlowLink(cfg), credentials: credentialFiles(filepath.Join(cfg.StateDir, "credentials")),
 		storage: newStorage(cfg), unrescued: records(filepath.Join(cfg.StateDir, "unrescued")),
 		departures: records(filepath.Join(cfg.StateDir, "departures")),
-		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host, initiator: newInitiator(cfg),
+		cache:      cfg.DiskCache, root: os.DirFS("/"), selinux: selinux.Host,
+		iscsi: iscsi.New(unitHost(cfg, "iscsi")), nvme: nvme.New(unitHost(cfg, "nvme")),
 		kick: make(chan struct{}, 1), reading: make(chan struct{}, 1), arch: runtime.GOARCH,
 		attached: attachments{byID: map[string]*container.Attachment{}}, spaceOf: diskspace.Of,
 		meter: newMeterLink(cfg),

@@ -47,6 +47,9 @@ func (c *Config) checkContainerKeys(settings []byte) error {
 	if !c.containers() || json.Unmarshal(settings, &given) != nil {
 		return nil
 	}
+	if c.DiskIO == "auto" { // leaves the choice to the driver; init, join and -dev set it for any virt_type
+		delete(given, "disk_io")
+	}
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		if given[key] != nil && !slices.Contains(containerKeys, key) {
 			return invalid("%s does not apply to virt_type lxc", key)

@@ -96,8 +96,29 @@ func TestContainers(t *testing.T) {
 		})
 	})
 	t.Run("life", func(t *testing.T) { containerLife(t, b) })
+	t.Run("systemd", func(t *testing.T) { containerWithSystemd(t, b) })
 	t.Run("ids", func(t *testing.T) { containerIDs(t, b) })
 	t.Run("refusals", func(t *testing.T) { containerRefusals(t, b) })
+}
+
+// likeSystemd has the name of systemd, and ends only at its signal.
+const likeSystemd = `#!/bin/sh
+printf systemd >/proc/self/comm
+trap 'echo powered off >/said; exit 0' 38
+echo "container ready," $(/bin/busybox cat /said)
+while :; do /bin/busybox sleep 1000 & wait $!; done
+`
+
+func containerWithSystemd(t *testing.T, b *testBed) {
+	h, spec := b.host(t, containerSettings), b.containerSpec(t)
+	spec.Image.Path = b.archive(t, tar.Header{Name: "bin/busybox", Mode: 0o755, Linkname: readText(t, "/bin/busybox")},
+		tar.Header{Name: "bin/sh", Typeflag: tar.TypeSymlink, Linkname: "/bin/busybox"},
+		tar.Header{Name: "sbin/init", Mode: 0o755, Linkname: likeSystemd})
+	h.create(spec)
+	waitConsole(t, h.Driver, spec.InstanceID, "container ready", 1)
+	must(t, h.Reboot(t.Context(), &driver.RebootRequest{InstanceRef: next(spec).InstanceRef, Type: driver.RebootSoft}))
+	waitConsole(t, h.Driver, spec.InstanceID, "container ready, powered off", 1)
+	h.destroy(spec)
 }
 
 // peerOf returns a tap device whose frames reach a namespace with the address 192.0.2.1, and a function that runs a
@@ -236,4 +257,12 @@ func containerRefusals(t *testing.T, b *testBed) {
 	require.Empty(t, h.files())
 	_, err := ParseConfig(&driver.Configuration{Settings: []byte(`{"virt_type": "lxc", "images_type": "raw"}`)})
 	require.ErrorContains(t, err, "images_type does not apply")
+}
+
+func TestContainerHostTakesOnlyAutomaticDiskIO(t *testing.T) {
+	t.Parallel()
+	_, err := ParseConfig(&driver.Configuration{Settings: []byte(`{"virt_type": "lxc", "disk_io": "auto"}`)})
+	require.NoError(t, err)
+	_, err = ParseConfig(&driver.Configuration{Settings: []byte(`{"virt_type": "lxc", "disk_io": "native"}`)})
+	require.ErrorContains(t, err, "disk_io does not apply")
 }

@@ -157,8 +157,8 @@ func (h *host) prepareFiles(ctx context.Context, spec *driver.InstanceSpec, s *s
 	return err
 }
 
-// prepareVolumes defines the secrets of the guest's volumes, lets QEMU use those that are files, and logs
-// in to iSCSI targets.
+// prepareVolumes defines the secrets of the guest's volumes, lets QEMU use those that are files, and
+// connects those that are devices of the host.
 func (h *host) prepareVolumes(ctx context.Context, spec *driver.InstanceSpec) error {
 	platform, _, err := h.platform(ctx)
 	if err != nil {

@@ -20,11 +20,11 @@ const (
 )
 
 // sweepMigrations ends the live migrations that no call has ended, as after the loss of an agent. It
-// also has unused iSCSI volumes disconnected.
+// also has unused iSCSI and NVMe volumes disconnected.
 func (h *host) sweepMigrations() {
 	for wait.Sleep(h.ctx, sweepEvery) {
 		h.sweep(time.Now().Add(-abandonedAfter))
-		for _, use := range h.initiator.Uses("") {
+		for _, use := range h.unitUses("") {
 			id, _, _ := strings.Cut(use, "_")
 			h.watch.add(id)
 		}

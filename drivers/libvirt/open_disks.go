@@ -126,11 +126,11 @@ func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
 	}
 	unlock = sync.OnceFunc(unlock)
 	defer unlock()
-	defer h.watch.add(g.id) // to log out of iSCSI volumes
+	defer h.watch.add(g.id) // to disconnect iSCSI and NVMe volumes
 	ctx, closed := h.opened.add(ctx, g.id)
 	defer closed()
 	var useErr error
-	o := &opening{host: h, guest: g, req: req, unlock: unlock}
+	o := &opening{verb: "open the disks of", host: h, guest: g, req: req, unlock: unlock}
 	err = o.run(ctx, func(ctx context.Context, disks []driver.OpenedDisk) error {
 		o.result.Disks = disks
 		useErr = use(ctx, &o.result)
@@ -142,8 +142,9 @@ func (d *Driver) OpenDisks(ctx context.Context, req *driver.OpenDisksRequest,
 	return cmp.Or(context.Cause(ctx), fileError(o.what(), err))
 }
 
-// opening is the state of one OpenDisks.
+// opening is the state of one OpenDisks, or of a Snapshot that needs a scratch file.
 type opening struct {
+	verb   string // for errors
 	host   *host
 	guest  *guest
 	req    *driver.OpenDisksRequest
@@ -151,7 +152,7 @@ type opening struct {
 	result driver.OpenedDisks
 }
 
-func (o *opening) what() string { return describe("open the disks of", o.guest.id) }
+func (o *opening) what() string { return describe(o.verb, o.guest.id) }
 
 func (o *opening) run(ctx context.Context, use func(context.Context, []driver.OpenedDisk) error) error {
 	h, g := o.host, o.guest
@@ -265,7 +266,7 @@ func (o *opening) sources(ctx context.Context) ([]disktool.Source, error) {
 	return sources, nil
 }
 
-// connectVolumes logs in to the iSCSI volumes with several paths, and replaces them by their devices.
+// connectVolumes connects the volumes that have a domain.UnitPath, and replaces them by their devices.
 func (o *opening) connectVolumes(ctx context.Context, sources []disktool.Source) error {
 	h, id := o.host, o.guest.id
 	for i, s := range sources {
@@ -281,14 +282,15 @@ func (o *opening) connectVolumes(ctx context.Context, sources []disktool.Source)
 	return nil
 }
 
-// withUnit returns an iSCSI volume with several paths as its block device, and any other volume as it is.
+// withUnit returns a volume that has a domain.UnitPath as its block device, and any other volume as it is.
 func withUnit(id string, v *driver.Volume) *driver.Volume {
 	path := domain.UnitPath(id, v)
 	if path == "" {
 		return v
 	}
 	device := *v
-	device.ISCSI, device.Block = nil, &driver.BlockVolume{Path: path}
+	device.ISCSI, device.NVMe = nil, nil
+	device.Block = &driver.BlockVolume{Path: path}
 	return &device
 }
 

@@ -256,6 +256,7 @@ func TestDisksInCeph(t *testing.T) {
 	require.InDelta(t, 190, f.Inventory.DiskGiB, 15, "the size of the pool")
 	require.Contains(t, f.Traits, poolTrait(c.Pool))
 	require.NotContains(t, f.Traits, domain.EncryptionTrait)
+	require.NotContains(t, f.Traits, driver.TraitEncryptedImages)
 	for key, value := range map[string]string{"images_rbd_pool": "absent", "rbd_key_file": "/absent"} {
 		wrong := first.bed.ownDirs(t)
 		maps.Copy(wrong, c.settings)

@@ -7,6 +7,7 @@ import (
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -226,6 +227,10 @@ func (h *host) pressPowerButton(ctx context.Context, g *guest, again bool) error
 	return do(ctx, h.link, describe("press the power button of", g.id), func(s *session) error {
 		if !h.cfg.containers() {
 			return s.DomainShutdownFlags(g.domain, golibvirt.DomainShutdownAcpiPowerBtn)
+		}
+		// systemd only restarts itself at SIGTERM, and libvirt's request through initctl has no effect on it.
+		if container.RunsSystemd(int(g.domain.ID)) {
+			return s.DomainSendProcessSignal(g.domain, 1, container.SystemdPowerOff, 0)
 		}
 		// libvirt reports success also for a container without initctl.
 		err := s.DomainShutdownFlags(g.domain, golibvirt.DomainShutdownInitctl)

@@ -39,7 +39,10 @@ func (h *host) defineRescue(ctx context.Context, g *guest, p power, spec *driver
 	if err := h.checkPlan(ctx, def); err != nil {
 		return nil, err
 	}
-	info, err := h.storage.qemuImg.Inspect(ctx, spec.Image)
+	own := *spec
+	own.Image = nil // the properties of the rescue image say nothing about encryption
+	store := h.storageFor(&own)
+	info, err := store.inspect(ctx, spec.Image)
 	if err != nil {
 		return nil, err
 	}
@@ -50,9 +53,6 @@ func (h *host) defineRescue(ctx context.Context, g *guest, p power, spec *driver
 	if err := h.removeRescue(ctx, g); err != nil {
 		return nil, err
 	}
-	own := *spec
-	own.Image = nil // the properties of the rescue image say nothing about encryption
-	store := h.storageFor(&own)
 	if err := errors.Join(store.create(ctx, g.id, domain.Rescue, info.VirtualSize, diskOf(spec.Image), nil),
 		copyKernel(g.folder, spec, rescueSuffix), h.unrescued.write(g.id, []byte(normal)),
 		h.credentials.store(g.id, credentialsOf(spec))); err != nil {

@@ -31,6 +31,12 @@ const (
 	scratchRetry = 2 * time.Second
 )
 
+// scratchName ends with the name of the guest's AppArmor profile, so that packaging/apparmor/kilonova can allow
+// each guest its own files. libvirt's rule for a scratch file is lost whenever it takes another file from the guest.
+func scratchName(id string, disk int) string {
+	return fmt.Sprintf("%s%d.libvirt-%s", scratchPrefix, disk, id)
+}
+
 // scratch is the copy of one disk.
 type scratch struct {
 	target string // of the disk in the guest, such as vda
@@ -76,7 +82,7 @@ func (o *opening) beginJob(ctx context.Context, p power, job *backupJob,
 		if err != nil {
 			return nil, err
 		}
-		s.file = &domain.Disk{Path: g.folder.file(fmt.Sprint(scratchPrefix, i)), Format: "qcow2"}
+		s.file = &domain.Disk{Path: g.folder.file(scratchName(g.id, i)), Format: "qcow2"}
 		if isEncrypted(source) {
 			s.file.Secret, s.file.Key = secretID, key
 			encrypted = true

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -17,31 +19,39 @@ import (
 // Snapshot writes the root disk as of one moment, whole and without its base image. QEMU copies the
 // disk of a running guest while that goes on. If the guest has an agent, its file systems are frozen
 // for that moment; otherwise they are as after a power cut. Errors: ErrConflict if req.Quiesce
-// cannot be met, or the guest has a root volume or encrypted disks.
+// cannot be met, the guest has a root volume, or its disks are encrypted and req has no key.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
 	if req.Format != "qcow2" && req.Format != "raw" {
 		return invalid("snapshot format %q: qcow2 or raw is right", req.Format)
+	}
+	keyed := len(req.Key) > 0
+	if keyed && req.Format != "qcow2" {
+		return invalid("invalid format %q of an encrypted snapshot (want qcow2)", req.Format)
 	}
 	return d.act(ctx, req.InstanceRef, "snapshot", func(h *host, g *guest, p power) error {
 		if !h.hasRootDisk(g) {
 			return conflict("instance %s boots from a volume; take a snapshot of the volume", g.id)
 		}
-		if g.encrypted() {
+		if g.encrypted() && !keyed {
 			return conflict("the root disk of instance %s is encrypted, and an image of it would not be", g.id)
+		}
+		if keyed && !g.encrypted() {
+			return conflict("the root disk of instance %s is not encrypted, so its image takes no key", g.id)
 		}
 		root, err := h.rootDisk(ctx, g.id, g, nil)
 		if err != nil {
 			return err
 		}
-		copied, whole := g.folder.snapshot(), req.Path+".new"
-		defer os.Remove(copied)
-		defer os.Remove(whole)
-		if err = removeFiles(copied); err == nil && p.on() {
-			err = h.copyRoot(ctx, g, p, root.Path, copied, req.Quiesce)
-			root = &domain.Disk{Path: copied, Format: "qcow2"}
+		if p.on() && g.disk(root.Path) == nil {
+			return driver.Errorf(driver.KindInternal, "%s: its domain has no disk %s", describe("snapshot", g.id),
+				root.Path)
 		}
-		if err == nil { // also after a backup, which writes out the zeros of a raw disk
-			err = h.storage.qemuImg.CopyTo(ctx, root, whole, req.Format)
+		whole := req.Path + ".new"
+		defer os.Remove(whole)
+		if keyed {
+			err = h.snapshotEncrypted(ctx, g, p, root, whole, req)
+		} else {
+			err = h.snapshotPlain(ctx, g, p, root, whole, req)
 		}
 		if err == nil {
 			err = atomicfile.Replace(whole, req.Path)
@@ -50,18 +60,46 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	})
 }
 
-// copyRoot has QEMU copy a running guest's root disk to a new qcow2 file.
-func (h *host) copyRoot(ctx context.Context, g *guest, p power, path, to string, mustFreeze bool) error {
-	job := &backupJob{what: describe("snapshot", g.id), mustFreeze: mustFreeze}
-	disk := g.disk(path)
-	if disk == nil {
-		return driver.Errorf(driver.KindInternal, "%s: its domain has no disk %s", job.what, path)
-	}
-	job.add(disk.target, &domain.Disk{Path: to})
-	if _, err := h.beginBackup(ctx, g, p, job); err != nil {
+func (h *host) snapshotPlain(ctx context.Context, g *guest, p power, root *domain.Disk, path string,
+	req *driver.SnapshotRequest) error {
+	copied := &domain.Disk{Path: g.folder.snapshot(), Format: "qcow2"}
+	defer os.Remove(copied.Path)
+	if err := removeFiles(copied.Path); err != nil {
 		return err
 	}
-	return h.awaitBackup(ctx, g, job)
+	if p.on() {
+		job := &backupJob{what: describe("snapshot", g.id), mustFreeze: req.Quiesce}
+		job.add(g.disk(root.Path).target, copied)
+		if _, err := h.beginBackup(ctx, g, p, job); err != nil {
+			return err
+		}
+		if err := h.awaitBackup(ctx, g, job); err != nil {
+			return err
+		}
+		root = copied
+	}
+	// Also after a backup, which writes out the zeros of a raw disk.
+	return h.storage.qemuImg.CopyTo(ctx, root, path, req.Format)
+}
+
+// snapshotEncrypted copies the disk of a running guest to a scratch file first, which is encrypted too.
+func (h *host) snapshotEncrypted(ctx context.Context, g *guest, p power, root *domain.Disk, path string,
+	req *driver.SnapshotRequest) error {
+	if p.on() {
+		o := &opening{verb: "snapshot", host: h, guest: g, req: &driver.OpenDisksRequest{Quiesce: req.Quiesce},
+			unlock: func() {}}
+		defer h.releaseScratch(g)
+		watched, stop := o.watchSpace(ctx)
+		copies, err := o.copyToScratch(watched, p, []disktool.Source{{Name: driver.RootDisk, Disk: root}},
+			func() error { return nil })
+		err = cmp.Or(context.Cause(watched), err)
+		stop()
+		if err != nil {
+			return err
+		}
+		root = copies[0].Disk
+	}
+	return h.storage.qemuImg.CopyWithKey(ctx, root, path, req.Key)
 }
 
 // frozen calls f while the file systems of a running guest are frozen, and reports whether they were.

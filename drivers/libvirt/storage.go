@@ -156,7 +156,7 @@ func (s *storage) find(id string, role domain.Role) *domain.Disk {
 }
 
 // create makes a disk of size bytes, unless it exists. It is an overlay on base, if that is not nil
-// and the format allows it, and otherwise a copy. fill, if set, writes the first content. The disk
+// and both formats allow it, and otherwise a copy. fill, if set, writes the first content. The disk
 // gets its name last, so that a disk that exists is whole.
 func (s *storage) create(ctx context.Context, id string, role domain.Role, size int64, base *domain.Disk,
 	fill func(*domain.Disk) error) error {
@@ -180,13 +180,15 @@ func (s *storage) create(ctx context.Context, id string, role domain.Role, size 
 		fresh := new(*d)
 		fresh.Path = path
 		var err error
+		var backing *domain.Disk
 		switch {
 		case d.Format == "qcow2":
-			err = s.qemuImg.Create(ctx, fresh, size, base)
+			backing = baseOf(base)
+			err = s.qemuImg.Create(ctx, fresh, size, backing)
 		case !d.Block:
 			err = sparse(path, size)
 		}
-		if err == nil && base != nil && d.Format != "qcow2" {
+		if err == nil && base != nil && backing == nil {
 			err = s.qemuImg.CopyInto(ctx, base, fresh)
 		}
 		if err == nil && fill != nil {

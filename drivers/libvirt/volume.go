@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -130,8 +129,8 @@ func checkHotPlug(g *guest, disk *libvirtxml.DomainDisk) error {
 	return nil
 }
 
-// admitVolumes makes sure that QEMU can open volumes: it gives files to QEMU's user, logs in to iSCSI
-// targets, and waits for NBD servers that are being replaced.
+// admitVolumes makes sure that QEMU can open volumes: it gives files to QEMU's user, connects iSCSI
+// and NVMe volumes, and waits for NBD servers that are being replaced.
 func (h *host) admitVolumes(ctx context.Context, disks ...libvirtxml.DomainDisk) error {
 	for i := range disks {
 		disk := &disks[i]
@@ -273,7 +272,7 @@ func (h *host) awaitRelease(ctx context.Context, g *guest, disk *libvirtxml.Doma
 			return true, err
 		}
 		switch {
-		case refusal != nil && !strings.Contains(refusal.Error(), "in the process of unplug"):
+		case refusal != nil && !unplugMustWait(refusal):
 			return false, refusal
 		case time.Now().After(deadline):
 			return false, driver.Errorf(driver.KindTimeout, "instance %s has not released volume %s within %s; "+
@@ -349,7 +348,7 @@ func (h *host) growDisk(ctx context.Context, g *guest, disk *libvirtxml.DomainDi
 		}
 	}
 	if unit := domain.UnitOf(disk); unit != "" {
-		if err := h.initiator.Grow(ctx, filepath.Base(unit), bytes); err != nil {
+		if err := h.growUnit(ctx, unit, bytes); err != nil {
 			return unitError(ctx, "extend volume "+domain.VolumeID(disk), err)
 		}
 	}

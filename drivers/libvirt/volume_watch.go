@@ -91,12 +91,12 @@ func (h *host) protectVolumes(ctx context.Context, id string) {
 	}
 }
 
-// tendVolumes logs out of unused iSCSI volumes, gives the NBD disks of a running guest their reconnect
-// delay, and resumes a guest that an I/O error of a volume has paused. It returns an error if it has to
-// be called again.
+// tendVolumes disconnects unused iSCSI and NVMe volumes, gives the NBD disks of a running guest their
+// reconnect delay, and resumes a guest that an I/O error of a volume has paused. It returns an error if it
+// has to be called again.
 func (h *host) tendVolumes(ctx context.Context, id string) error {
 	if err := h.releaseUnits(ctx, id); err != nil { // the sweep brings the instance back
-		h.log.Warn("iSCSI volume not disconnected", "instance_id", id, "error", err)
+		h.log.Warn("volume not disconnected", "instance_id", id, "error", err)
 	}
 	g, err := h.find(ctx, id)
 	if err != nil || g == nil || len(g.volumes) == 0 {

@@ -24,13 +24,13 @@ httpd -p 22 -h /www; httpd -p 80 -h /www; echo container ready
 while :; do sleep 1000; done
 `
 
-// A container on a host that is prepared as the manual says.
-func TestContainer(t *testing.T) {
-	l := newLAN(t)
+// bootForContainers starts a host, and prepares it as the manual says.
+func (l *lan) bootForContainers() *machine {
+	l.t.Helper()
 	m := l.boot(1)
 	m.awaitBoot()
 	m.install()
-	m.run(`sudo mkdir /etc/systemd/system/kilonova.service.d; mkdir -p root/bin root/sbin
+	m.run(`sudo mkdir /etc/systemd/system/kilonova.service.d
 		printf '[Service]\nRestrictSUIDSGID=no\nCapabilityBoundingSet=CAP_FSETID\n' |
 			sudo tee /etc/systemd/system/kilonova.service.d/lxc.conf; sudo systemctl daemon-reload
 		echo 'plugin "libvirt" {
@@ -39,14 +39,22 @@ func TestContainer(t *testing.T) {
 				max_processes = 64
 			}
 		}' | sudo tee /etc/kilonova/lxc.hcl; echo y | sudo kilonova init 2>&1`)
+	m.run("kilonova keypair create mine .ssh/authorized_keys")
+	m.eventually("kilonova host status node-1 >status; grep 'Takes instances *= yes' status; " +
+		"grep 'Hypervisor *= LXC' status")
+	return m
+}
+
+func TestContainer(t *testing.T) {
+	l := newLAN(t)
+	m := l.bootForContainers()
+	m.run("mkdir -p root/bin root/sbin")
 	m.send("/bin/busybox", "root/bin/busybox")
 	_, err := m.feed("cat >root/sbin/init", []byte(containerInit))
 	require.NoError(t, err)
 	m.run(`cd root; ln -s busybox bin/sh; touch set-id; chmod 755 bin/busybox sbin/init; chmod 6755 set-id
 		tar --owner 0 --group 0 -cf ../root.tar .; cd
-		kilonova image create -disk-format raw -property hw_vm_mode=exe guest root.tar
-		kilonova keypair create mine .ssh/authorized_keys`)
-	m.eventually("kilonova host status node-1 >status; grep 'Takes instances *= yes' status; grep 'Hypervisor *= LXC' status")
+		kilonova image create -disk-format raw -property hw_vm_mode=exe guest root.tar`)
 	address := m.runGuest("")
 	m.eventually("kilonova instance console hello | grep 'container ready'")
 	require.Equal(t, "6755", m.run("sudo sh -c 'stat -c %a /var/lib/kilonova/drivers/libvirt/instances/*/rootfs/set-id'"))
@@ -70,6 +78,39 @@ func TestContainer(t *testing.T) {
 	l.eventually(get + ":22/name")
 	m.eventually("kilonova host status node-1 | grep 'Takes instances *= yes'")
 	m.run("kilonova instance delete hello 2>&1; kilonova instance delete other 2>&1")
+	require.Empty(t, m.run("sudo losetup --list"))
+	m.requireQuiet()
+}
+
+// Debian with systemd, netplan and cloud-init.
+func TestDebianContainer(t *testing.T) {
+	l := newLAN(t)
+	m := l.bootForContainers()
+	m.send(built(t, "debian-guest/rootfs.tar"), "rootfs.tar")
+	m.run(`dir=etc/systemd/network/10-netplan-eth0.network.d
+		mkdir -p $dir
+		printf '[Match]\nPermanentMACAddress=\n' >$dir/container.conf
+		tar --owner 0 --group 0 -rf rootfs.tar $dir
+		kilonova image create -disk-format raw -property hw_vm_mode=exe -property os_shutdown_timeout=600 \
+			guest rootfs.tar`)
+	guest := l.ssh("debian", m.runGuest(""))
+	m.routeNAT()
+	requireBooted := func() {
+		t.Helper()
+		guest.eventually("hostname | grep hello")
+		guest.run("systemctl is-system-running --wait || { systemctl --failed; false; }")
+		require.Contains(t, guest.run("sudo cloud-init status --long"), "DataSourceOpenStack")
+		require.Contains(t, guest.run("networkctl list eth0"), "routable")
+	}
+	requireBooted()
+	require.Equal(t, "lxc-libvirt", guest.run("systemd-detect-virt"))
+
+	m.run("kilonova instance stop hello 2>&1")
+	require.Contains(t, m.run("kilonova instance console hello | tail -n 40"), "poweroff.target")
+	m.run("kilonova instance start hello 2>&1")
+	requireBooted()
+
+	m.run("kilonova instance delete hello 2>&1")
 	require.Empty(t, m.run("sudo losetup --list"))
 	m.requireQuiet()
 }

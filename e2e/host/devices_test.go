@@ -30,7 +30,7 @@ while :; do sleep 1000; done
 `
 
 // addProbeImage adds the image probe, which boots the host's kernel: that of the small test guest has no
-// driver for the virtual functions.
+// driver for the card and its virtual functions.
 func (m *machine) addProbeImage() {
 	m.t.Helper()
 	m.run("mkdir probe")
@@ -38,7 +38,7 @@ func (m *machine) addProbeImage() {
 	_, err := m.feed("cat >probe/init; chmod +x probe/*", []byte(probeInit))
 	require.NoError(m.t, err)
 	m.run(`cd probe; n=10
-		for file in $(/sbin/modprobe -a --show-depends virtio_pci virtio_blk igbvf | sed -n 's/^insmod //p'); do
+		for file in $(/sbin/modprobe -a --show-depends virtio_pci virtio_blk igb igbvf | sed -n 's/^insmod //p'); do
 			n=$((n+1)); ./busybox xzcat $file >$n.ko
 		done
 		ls | ./busybox cpio -o -H newc >../ramdisk; cd; printf from-image >disk; truncate -s 1M disk`)
@@ -108,5 +108,35 @@ func TestLVMAndSRIOV(t *testing.T) {
 	require.Equal(t, "0", m.run("sudo head -c 16M /srv/lvm | grep -c from-guest || true"), "the volume is erased")
 	require.Equal(t, "2", m.run("ls -d /sys/bus/pci/drivers/igbvf/0000:* | wc -l"), "the host has its functions back")
 	require.NotContains(t, m.run("ip link show "+card), "vlan 7")
+	m.requireQuiet()
+}
+
+// A flavor's alias gives a guest the whole card, and nothing else connects it to the switch.
+func TestPCIAlias(t *testing.T) {
+	l := newLAN(t)
+	m := l.bootWithSRIOV()
+	m.awaitBoot()
+	m.install()
+	const hostsCard = "ls /sys/bus/pci/drivers/igb/*/net"
+	card := m.run(hostsCard)
+	mac := m.run("cat /sys/class/net/" + card + "/address")
+	m.run(`echo 'client { device_spec = ["vendor_id=8086,product_id=10c9"] }
+		server {
+			scheduler { pci_aliases = { card = "vendor_id=8086,product_id=10c9,device_type=type-PF" } }
+		}' | sudo tee /etc/kilonova/devices.hcl; sudo kilonova init -yes 2>&1`)
+	m.addProbeImage()
+	m.run("kilonova flavor create -memory 256 -disk 1 -spec pci_passthrough:alias=card:1 direct")
+	m.awaitHost("node-1")
+	const run = "kilonova instance run -flavor direct -image probe -network none "
+	m.run(run + "hello 2>&1")
+	m.eventually("kilonova instance console hello | grep 'probe done'")
+	l.eventually("busybox ping -c 1 -W 5 192.0.2.50")
+	require.Contains(t, l.run("ip neighbour show 192.0.2.50"), mac)
+	m.refuse(hostsCard)
+	require.Contains(t, m.refuse(run+"-dry-run second"), "PciPassthroughFilter")
+
+	m.run("kilonova instance delete hello 2>&1")
+	m.eventually(hostsCard + " | grep -x " + card)
+	m.eventually(run + "-dry-run second")
 	m.requireQuiet()
 }

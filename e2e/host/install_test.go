@@ -183,6 +183,7 @@ func TestUpgrade(t *testing.T) {
 	require.NotEqual(t, server, m.run("systemctl show -P MainPID kilonova-server"))
 	m.awaitHost("node-1")
 	m.run("kilonova backup create hello 2>&1; sudo systemctl reload kilonova")
+	m.requireBackup()
 	m.eventually("sudo journalctl -u kilonova-server -g 'configuration reloaded'")
 	data.requireUndisturbed()
 	m.requireQuiet()
@@ -191,4 +192,13 @@ func TestUpgrade(t *testing.T) {
 	data.requireData()
 	m.requireSplit()
 	m.requireQuiet()
+}
+
+// requireBackup reads the only backup without the cloud, and looks for what addVolume has written.
+func (m *machine) requireBackup() {
+	m.t.Helper()
+	const extract = "sudo kilonova backup extract -config /etc/kilonova/backup.hcl "
+	m.run(extract + `$(kilonova backup list -t '{{range .}}{{.id}}{{end}}') extracted 2>&1
+		sudo chown -R alice extracted; cd extracted; for f in *.qcow2; do qemu-img convert -O raw $f $f.raw; done`)
+	m.run("for text in 'on the disk' 'on the volume'; do grep -aqF \"$text\" extracted/*.raw; done")
 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -136,11 +137,12 @@ func (l *lan) start(argv ...string) {
 }
 
 // ssh returns a shell on a machine that the outside can reach. All machines accept the key of the image.
-func (l *lan) ssh(user, address string) *shell {
-	return &shell{l.t, address, []string{"ip", "netns", "exec", l.space, "ssh", "-F", "none",
+func (l *lan) ssh(user, address string, options ...string) *shell {
+	argv := []string{"ip", "netns", "exec", l.space, "ssh", "-F", "none",
 		"-i", built(l.t, "host-image/key"), "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no",
 		"-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=error", "-o", "ConnectTimeout=60",
-		"-o", "ServerAliveInterval=30", "-o", "KexAlgorithms=curve25519-sha256", user + "@" + address}}
+		"-o", "ServerAliveInterval=30", "-o", "KexAlgorithms=curve25519-sha256"}
+	return &shell{l.t, address, slices.Concat(argv, options, []string{user + "@" + address})}
 }
 
 // machine is an emulated host. Its shell is that of a user who may use sudo.
@@ -162,7 +164,9 @@ func (l *lan) boot(number int) *machine { return l.bootWith(number, "qemu-system
 func (l *lan) bootWith(number int, emulator ...string) *machine {
 	t, name := l.t, fmt.Sprint("node-", number)
 	m := &machine{lan: l, address: fmt.Sprint("192.0.2.1", number)}
-	m.shell = l.ssh("alice", m.address)
+	// A login takes the machine seconds, so all commands share one.
+	control := filepath.Join(l.dir, name+".ssh")
+	m.shell = l.ssh("alice", m.address, "-o", "ControlMaster=auto", "-o", "ControlPersist=5m", "-S", control)
 	m.name = name
 	disk, console := filepath.Join(l.dir, name+".qcow2"), filepath.Join(l.dir, name+".log")
 	l.run(fmt.Sprintf("qemu-img create -q -f qcow2 -F qcow2 -b %s %s; ip tuntap add %s mode tap; "+
@@ -171,7 +175,9 @@ func (l *lan) bootWith(number int, emulator ...string) *machine {
 		"-cpu", processor, "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
 		"-kernel", built(t, "host-image/kernel"), "-initrd", built(t, "host-image/ramdisk"),
 		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off intel_iommu=on iommu=pt "+
-			"systemd.hostname="+name,
+			// Beside other work the machine is too slow for systemd's limits.
+			"systemd.default_timeout_start_sec=20min systemd.default_device_timeout_sec=20min "+
+			"systemd.service_watchdogs=0 systemd.hostname="+name,
 		"-drive", "if=virtio,cache=unsafe,file="+disk, "-device", "virtio-rng-pci",
 		"-netdev", "tap,id=card,script=no,downscript=no,ifname="+name,
 		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", number))...)
@@ -179,6 +185,7 @@ func (l *lan) bootWith(number int, emulator ...string) *machine {
 		if t.Failed() {
 			m.explain(console)
 		}
+		_, _ = l.try("ssh -F none -O exit -S " + control + " any") // fails if no login has worked
 	})
 	return m
 }

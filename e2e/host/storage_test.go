@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -66,23 +67,74 @@ func (m *machine) requireLoggedOut() {
 		ls /sys/block | grep -E "^(sd|dm-)"; grep -rl chap-s3cret /etc/iscsi /var/lib/iscsi /var/lib/kilonova' || true`))
 }
 
+// secondPortal is another address of the first machine.
+const secondPortal = "192.0.2.21"
+
+// prepareCalls waits for the machine, and lets it take calls of the driver and live migrations.
+func (m *machine) prepareCalls() {
+	m.t.Helper()
+	program, err := os.Executable()
+	require.NoError(m.t, err)
+	m.awaitBoot()
+	m.send(program, asDriver)
+	m.run(`sudo install ` + asDriver + ` /usr/local/bin
+		printf 'auth_tcp="none"\nhost_uuid="` + uuid.NewString() + `"\n' | sudo tee -a /etc/libvirt/libvirtd.conf
+		sudo systemctl stop libvirtd; sudo systemctl start libvirtd-tcp.socket`)
+}
+
+// requireStored checks one byte of a file.
+func (m *machine) requireStored(file string, offset int, mark byte) {
+	m.t.Helper()
+	require.Equal(m.t, string(mark), m.run(fmt.Sprintf("sudo dd if=%s bs=1 skip=%d count=1 status=none", file, offset)))
+}
+
+// driverCheck makes calls as call does, and then returns one check of the driver's fingerprint.
+func (m *machine) driverCheck(name string, calls ...any) driver.HostCheck {
+	m.t.Helper()
+	var fingerprint driver.Fingerprint
+	m.call(&fingerprint, append(calls, "Fingerprint", nil)...)
+	i := slices.IndexFunc(fingerprint.Checks, func(c driver.HostCheck) bool { return c.Name == name })
+	require.NotEqual(m.t, -1, i, fingerprint.Checks)
+	return fingerprint.Checks[i]
+}
+
+// cut has the machine reject its connections to a port, until the returned function is called.
+func (m *machine) cut(address, port string) (mend func()) {
+	m.run(`sudo nft 'add table ip cut; add chain ip cut out { type filter hook output priority 0; }
+		add rule ip cut out ip daddr ` + address + ` tcp dport ` + port + ` reject with tcp reset'`)
+	return func() { m.run("sudo nft delete table ip cut") }
+}
+
+// migrate moves a guest live, with the calls that the agents make.
+func (m *machine) migrate(to *machine, ref driver.InstanceRef, spec *driver.InstanceSpec) {
+	m.t.Helper()
+	move := &driver.MigrateRequest{InstanceRef: ref, Spec: spec, Destination: to.address}
+	var answer driver.MigrateCheck
+	to.call(&answer, "CheckMigrateDestination", move)
+	move.CheckData = answer.Data
+	m.call(&answer, "CheckMigrateSource", move)
+	require.True(m.t, answer.OK, answer.Reason)
+	move.CheckData = answer.Data
+	to.call(nil, "PrepareMigration", move)
+	var progress driver.MigrateProgress
+	m.call(&progress, "LiveMigrate", move)
+	require.True(m.t, progress.Done && progress.Err == "", progress.Err)
+	to.call(nil, "FinishMigration", move)
+}
+
 // The first machine is also the storage: an iSCSI target with two portals, and an NFS server. The guest
 // has no system; its QEMU reads and writes for it.
 func TestMultipathAndNFS(t *testing.T) {
-	const iqn, secondPortal = "iqn.2026-01.example:volumes", "192.0.2.21"
+	const iqn = "iqn.2026-01.example:volumes"
 	l := newLAN(t)
-	program, err := os.Executable()
-	require.NoError(t, err)
 	first, second := l.boot(1), l.boot(2)
 	var prepared sync.WaitGroup
 	for _, m := range []*machine{first, second} {
 		prepared.Go(func() {
-			m.awaitBoot()
-			m.send(program, asDriver)
-			m.run(`sudo install ` + asDriver + ` /usr/local/bin; sudo truncate -s 1M /var/lib/blank
+			m.prepareCalls()
+			m.run(`sudo truncate -s 1M /var/lib/blank
 				echo InitiatorName=iqn.2026-01.example:$(hostname) | sudo tee /etc/iscsi/initiatorname.iscsi
-				printf 'auth_tcp="none"\nhost_uuid="` + uuid.NewString() + `"\n' | sudo tee -a /etc/libvirt/libvirtd.conf
-				sudo systemctl stop libvirtd; sudo systemctl start libvirtd-tcp.socket iscsid multipathd`)
+				sudo systemctl start iscsid multipathd`)
 		})
 	}
 	prepared.Wait()
@@ -93,11 +145,6 @@ func TestMultipathAndNFS(t *testing.T) {
 		tgtadm -m target -o new -t 1 -T ` + iqn + `; tgtadm -m target -o bind -t 1 -I ALL
 		tgtadm -m account -o new -u user -p chap-s3cret; tgtadm -m account -o bind -t 1 -u user
 		for n in 1 2; do tgtadm -m logicalunit -o new -t 1 -l $n -b /srv/$n; done'`)
-	requireStored := func(file string, offset int, mark byte) {
-		t.Helper()
-		require.Equal(t, string(mark),
-			first.run(fmt.Sprintf("sudo dd if=%s bs=1 skip=%d count=1 status=none", file, offset)))
-	}
 	unit := func(id string, lun int) driver.Volume {
 		return driver.Volume{ID: id, BootIndex: -1, ISCSI: &driver.ISCSIVolume{Portals: []string{first.address + ":3260"},
 			IQN: iqn, LUN: lun, User: "user", Password: "chap-s3cret", Paths: []driver.ISCSIPath{
@@ -108,7 +155,7 @@ func TestMultipathAndNFS(t *testing.T) {
 	var connector driver.VolumeConnector
 	second.call(&connector, "VolumeConnector", nil)
 	require.Equal(t, driver.VolumeConnector{Host: "node-2", InitiatorName: "iqn.2026-01.example:node-2",
-		Multipath: true}, connector)
+		Multipath: true, Attributes: connector.Attributes}, connector)
 	id := uuid.NewString()
 	ref := func() driver.InstanceRef {
 		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewString(), Generation: 1}
@@ -121,17 +168,15 @@ func TestMultipathAndNFS(t *testing.T) {
 	extra := &driver.VolumeRequest{InstanceRef: ref(), Volume: unit("b", 2)}
 	extra.Volume.Bus = "scsi"
 	spec.ImageProperties = map[string]string{"hw_scsi_model": "virtio-scsi"}
-	var fingerprint driver.Fingerprint
-	second.call(&fingerprint, "Create", spec, "AttachVolume", extra, "Fingerprint", nil)
-	check := fingerprint.Checks[len(fingerprint.Checks)-1]
-	require.True(t, check.Name == "multipath" && check.Passed, check)
+	check := second.driverCheck("multipath", "Create", spec, "AttachVolume", extra)
+	require.True(t, check.Passed, check)
 	require.Equal(t, "4", second.run("ls /sys/block/dm-*/slaves | grep -c ^sd"))
 	second.call(nil, "DetachVolume", extra)
 	require.Equal(t, "2", second.run("ls /sys/block | grep -c ^sd"), "the other unit keeps the sessions")
 	second.io(id, "a", "write -P 0x61 0 4k")
 	second.io(id, "n", "write -P 0x6e 0 4k")
-	requireStored("/srv/1", 0, 'a')
-	requireStored("/srv/nfs/v", 0, 'n')
+	first.requireStored("/srv/1", 0, 'a')
+	first.requireStored("/srv/nfs/v", 0, 'n')
 
 	first.run(`sudo sh -ec 'truncate -s 32M /srv/1; tgtadm -m logicalunit -o delete -t 1 -l 1
 		tgtadm -m logicalunit -o new -t 1 -l 1 -b /srv/1'`)
@@ -140,37 +185,25 @@ func TestMultipathAndNFS(t *testing.T) {
 		"ExtendVolume", &driver.ExtendVolumeRequest{InstanceRef: ref(), VolumeID: "n", SizeBytes: 32 << 20})
 	require.Equal(t, fmt.Sprint(32<<20), first.run("stat -c %s /srv/nfs/v"))
 	second.io(id, "a", "write -P 0x62 24M 4k")
-	requireStored("/srv/1", 24<<20, 'b')
+	first.requireStored("/srv/1", 24<<20, 'b')
 
 	for i, portal := range []string{first.address, secondPortal} { // one of them is the path in use
-		second.run(`sudo nft 'add table ip cut; add chain ip cut out { type filter hook output priority 0; }
-			add rule ip cut out ip daddr ` + portal + ` tcp dport 3260 reject with tcp reset'`)
+		mend := second.cut(portal, "3260")
 		second.io(id, "a", fmt.Sprintf("write -P %d 1M 4k", 'c'+i))
-		requireStored("/srv/1", 1<<20, byte('c'+i))
+		first.requireStored("/srv/1", 1<<20, byte('c'+i))
 		second.eventually("sudo multipathd show paths format %t | grep failed")
-		second.run("sudo nft delete table ip cut")
+		mend()
 		second.eventually("sudo multipathd show paths format %t | grep -c active | grep 2")
 	}
 
 	spec.Image = nil
-	move := &driver.MigrateRequest{InstanceRef: ref(), Spec: spec, Destination: first.address}
-	var answer driver.MigrateCheck
-	first.call(&answer, "CheckMigrateDestination", move)
-	move.CheckData = answer.Data
-	second.call(&answer, "CheckMigrateSource", move)
-	require.True(t, answer.OK, answer.Reason)
-	move.CheckData = answer.Data
-	first.call(nil, "PrepareMigration", move)
-	var progress driver.MigrateProgress
-	second.call(&progress, "LiveMigrate", move)
-	require.True(t, progress.Done && progress.Err == "", progress.Err)
+	second.migrate(first, ref(), spec)
 	second.requireLoggedOut()
-	first.call(nil, "FinishMigration", move, "Recover", spec,
-		"Reboot", &driver.RebootRequest{InstanceRef: ref(), Type: driver.RebootHard})
+	first.call(nil, "Recover", spec, "Reboot", &driver.RebootRequest{InstanceRef: ref(), Type: driver.RebootHard})
 	first.io(id, "a", "write -P 0x65 2M 4k")
 	first.io(id, "n", "write -P 0x6f 24M 4k")
-	requireStored("/srv/1", 2<<20, 'e')
-	requireStored("/srv/nfs/v", 24<<20, 'o')
+	first.requireStored("/srv/1", 2<<20, 'e')
+	first.requireStored("/srv/nfs/v", 24<<20, 'o')
 	first.call(nil, "Destroy", &driver.DestroyRequest{InstanceRef: ref(), DestroyDisks: true})
 	first.requireLoggedOut()
 }

@@ -159,7 +159,7 @@ var table = []suite{
 	},
 	{
 		name: "long", when: byHand, estimate: 4 * time.Hour,
-		own:   "sim nomadlike/consensus drivers/hyperv drivers/vmware",
+		own:   "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
 		setup: []string{build, "scripts/deps/install services", "scripts/deps/install long"},
 		steps: []step{
 			{name: "e2e", command: e2e + "-timeout 3h -long", tests: "^Test(" + onlyLong + ")"},
@@ -168,6 +168,7 @@ var table = []suite{
 			{name: "race", command: race + "-tags aws -p 1 ./..."},
 			{name: "repeated", command: race + "-p 1 -count=10 ./nomadlike/cluster ./nomadlike/fsm ./client/..."},
 			{name: "hardware", command: race + "./drivers/libvirt -run HardwareCases -start-all"},
+			{name: "arm64", command: race + "./drivers/libvirt -run AArch64Debian -arm64"},
 			{name: "local", command: race + "./client/volume/local -long -seeds 200"},
 			{name: "shared", command: race + "-p 1 ./client/volume/nfs ./client/volume/ceph -long"},
 			{name: "faults", command: "go test -count=1 -timeout 1h ./command/agent/hostcheck ./drivers/hyperv -long"},

@@ -459,6 +459,7 @@ func workOf(r state.Reader, op *instances.Operation, ins *instances.Instance, ho
 	if op == nil {
 		return w
 	}
+	w.ImageKey = images.Key(r, cmp.Or(op.Args.NewImageID, operation.ImageOf(op, ins)))
 	if boot := op.BootImages(ins); boot.Kernel != "" {
 		w.Kernel, w.Ramdisk = images.GetImage(r, boot.Kernel), images.GetImage(r, boot.Ramdisk)
 	}

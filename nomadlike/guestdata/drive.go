@@ -15,8 +15,8 @@ func (g *Guest) Drive() []File {
 		files = append(files, g.driveVersion(version, version)...)
 	}
 	files = append(files, g.driveVersion(latest, epoxy)...)
-	for i, f := range g.Files {
-		files = append(files, File{"openstack/" + contentDirectory + "/" + contentName(i), f.Body})
+	for i, body := range g.contents() {
+		files = append(files, File{"openstack" + contentPath(i), body})
 	}
 	return files
 }

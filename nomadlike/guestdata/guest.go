@@ -63,6 +63,8 @@ type Guest struct {
 	// Runner says that the guest has one. The host adds RunnerToken, which is only on the config drive.
 	Runner      bool   `codec:",omitempty"`
 	RunnerToken string `codec:"-"`
+	// NetworkConfig is the text of InterfacesFile, which a host may add for a config drive.
+	NetworkConfig []byte `codec:"-"`
 }
 
 // Key is the keypair that the guest's user chose.

@@ -2,6 +2,7 @@ package guestdata
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 
@@ -9,7 +10,7 @@ import (
 )
 
 // InterfacesFile returns Debian's /etc/network/interfaces for the devices eth0, eth1 and so on, or nil if
-// the guest gets all its addresses from the network.
+// the guest gets all its addresses from the network. It has only numbers and addresses of the user's.
 func (g *Guest) InterfacesFile() []byte {
 	text, needed := []byte("auto lo\niface lo inet loopback\n"), false
 	routed := map[string]bool{} // ifupdown fails at a second gateway of a family
@@ -23,6 +24,9 @@ func (g *Guest) InterfacesFile() []byte {
 				family = "inet6"
 			}
 			text = fmt.Appendf(text, "iface eth%d %s %s\n", n, family, methodOf(s))
+			if methodOf(s) == "dhcp" && ip.Address.Is4() && s.Gateway.IsValid() {
+				routed[family] = true // the lease names the gateway
+			}
 			if methodOf(s) != "static" {
 				continue
 			}
@@ -31,9 +35,9 @@ func (g *Guest) InterfacesFile() []byte {
 			if ip.Address.Is4() {
 				mask = netmask(s.CIDR)
 			}
-			text = fmt.Appendf(text, "    address %s\n    netmask %s\n", ip.Address, mask)
+			text = fmt.Appendf(text, "    address %s\n    netmask %s\n", bare(ip.Address), mask)
 			if s.Gateway.IsValid() && !routed[family] {
-				text, routed[family] = fmt.Appendf(text, "    gateway %s\n", s.Gateway), true
+				text, routed[family] = fmt.Appendf(text, "    gateway %s\n", bare(s.Gateway)), true
 			}
 			if mtu := i.staticMTU(); mtu != nil {
 				text = fmt.Appendf(text, "    mtu %d\n", *mtu)
@@ -41,13 +45,13 @@ func (g *Guest) InterfacesFile() []byte {
 			if servers := dnsServices(s); len(servers) > 0 {
 				text = append(text, "    dns-nameservers"...)
 				for _, server := range servers {
-					text = fmt.Appendf(text, " %s", server.Address)
+					text = fmt.Appendf(text, " %s", bare(server.Address))
 				}
 				text = append(text, '\n')
 			}
 			for _, r := range s.HostRoutes {
 				text = fmt.Appendf(text, "    up ip route replace %s via %s dev eth%d\n", r.Destination.Masked(),
-					r.NextHop, n)
+					bare(r.NextHop), n)
 			}
 		}
 	}
@@ -56,6 +60,9 @@ func (g *Guest) InterfacesFile() []byte {
 	}
 	return text
 }
+
+// bare removes the zone of an IPv6 address, which can be any text: ifupdown would run it as root.
+func bare(a netip.Addr) netip.Addr { return a.WithZone("") }
 
 func methodOf(s *networks.Subnet) string {
 	switch {

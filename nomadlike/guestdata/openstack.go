@@ -70,15 +70,28 @@ func (g *Guest) findOpenStack(names []string) *Page {
 
 // findContent returns the body of one of the guest's files. There is no list of them.
 func (g *Guest) findContent(names []string) *Page {
-	for i, f := range g.Files {
+	for i, body := range g.contents() {
 		if len(names) == 1 && names[0] == contentName(i) {
-			return &Page{ContentType: typeText, Body: f.Body}
+			return &Page{ContentType: typeText, Body: body}
 		}
 	}
 	return nil
 }
 
+// contents returns the bodies in the order of their numbers. As in Nova, NetworkConfig is the first.
+func (g *Guest) contents() (bodies [][]byte) {
+	if g.NetworkConfig != nil {
+		bodies = append(bodies, g.NetworkConfig)
+	}
+	for _, f := range g.Files {
+		bodies = append(bodies, f.Body)
+	}
+	return bodies
+}
+
 func contentName(i int) string { return fmt.Sprintf("%04d", i) }
+
+func contentPath(i int) string { return "/" + contentDirectory + "/" + contentName(i) }
 
 // openStackFiles returns the names of the files in a version.
 func (g *Guest) openStackFiles(version string) []string {
@@ -142,6 +155,7 @@ func (g *Guest) vendorData2() map[string]json.RawMessage {
 type metaDataFile struct {
 	UUID             structs.InstanceID `json:"uuid"`
 	Meta             map[string]string  `json:"meta,omitempty"`
+	NetworkConfig    *namedContent      `json:"network_config,omitempty"`
 	Files            []contentFile      `json:"files,omitempty"`
 	AdminPassword    string             `json:"admin_pass,omitempty"`
 	PublicKeys       map[string]string  `json:"public_keys,omitempty"`
@@ -161,14 +175,24 @@ type contentFile struct {
 	ContentPath string `json:"content_path"`
 }
 
+type namedContent struct {
+	Name        string `json:"name"`
+	ContentPath string `json:"content_path"`
+}
+
 // randomSeedSize is the number of bytes that a guest gets for its random number generator.
 const randomSeedSize = 512
 
 func (g *Guest) metaData(version, adminPassword string) *metaDataFile {
 	m := &metaDataFile{UUID: g.ID, Meta: g.Metadata, AdminPassword: adminPassword, Hostname: g.fqdn(), Name: g.Name,
 		LaunchIndex: g.LaunchIndex, AvailabilityZone: g.Zone}
+	firstFile := 0
+	if g.NetworkConfig != nil {
+		m.NetworkConfig = &namedContent{"network_config", contentPath(0)}
+		firstFile = 1
+	}
 	for i, f := range g.Files {
-		m.Files = append(m.Files, contentFile{f.Path, "/" + contentDirectory + "/" + contentName(i)})
+		m.Files = append(m.Files, contentFile{f.Path, contentPath(firstFile + i)})
 	}
 	if g.Key != nil {
 		m.PublicKeys, m.Keys = map[string]string{g.Key.Name: g.Key.Data}, []Key{*g.Key}

@@ -43,12 +43,15 @@ type Info struct {
 	// Unsafe is the reason why no host may open the image, for example "is a qcow2 image that names
 	// a backing file". Empty if the image is safe.
 	Unsafe string
+	// Encrypted says that the image is a qcow2 file whose data needs a key.
+	Encrypted bool
 }
 
 // finding is the result of one format's reader.
 type finding struct {
 	virtualSize int64
 	unsafe      string
+	encrypted   bool
 }
 
 // image gives bounds-checked access to the bytes under inspection.
@@ -165,7 +168,7 @@ func Inspect(r io.ReaderAt, size int64) (Info, error) {
 			}
 		}
 		if len(info.Formats) == 0 {
-			info.VirtualSize = found.virtualSize
+			info.VirtualSize, info.Encrypted = found.virtualSize, found.encrypted
 		}
 		info.Formats = append(info.Formats, f.format)
 		if info.Unsafe == "" {

@@ -36,6 +36,9 @@ func isQCOW1(m image) bool { return qcowVersion(m) == 1 }
 
 func isQCOW2(m image) bool { return m.has(0, "QFI\xfb") && !isQCOW1(m) }
 
+// isEncrypted reports whether a qcow2 header names a method of encryption.
+func isEncrypted(header []byte) bool { return bigEndian.Uint32(header[32:]) != 0 }
+
 func readQCOW2(m image) (finding, error) {
 	h, err := m.bytes(0, qcow2HeaderV2)
 	if err != nil {
@@ -64,7 +67,7 @@ func readQCOW2(m image) (finding, error) {
 			width = 16
 		}
 	}
-	return finding{virtualSize: size}, checkQCOW2Tables(m, h, width)
+	return finding{virtualSize: size, encrypted: isEncrypted(h)}, checkQCOW2Tables(m, h, width)
 }
 
 // checkQCOW2Tables returns errShort if a table or a cluster lies past the end of the file; QEMU would

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -15,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
 // Request describes the host that an instance needs. Its maps and slices belong to the state and
@@ -90,6 +92,9 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	req.Stores, req.Shares = volumes.InstanceStores(r, ins.ID), volumes.InstanceShares(r, ins.ID)
 	if hasEncryptedTPM(r, ins, flavor) { // an older host could not read its state
 		req.require(hardware.EncryptsTPM)
+	}
+	if images.IsEncrypted(r, operation.ImageOf(op, ins)) {
+		req.require(hardware.EncryptsImages)
 	}
 	for _, trait := range poolTraits(r, move) {
 		req.require(trait)

@@ -136,6 +136,7 @@ func imageToProto(in *Image) *driverpb.Image {
 		VirtualSize: in.VirtualSize,
 		Properties:  in.Properties,
 		DiskFormat:  in.DiskFormat,
+		Key:         in.Key,
 	}
 }
 
@@ -151,6 +152,7 @@ func imageFromProto(in *driverpb.Image) *Image {
 		VirtualSize: in.VirtualSize,
 		Properties:  in.Properties,
 		DiskFormat:  in.DiskFormat,
+		Key:         in.Key,
 	}
 }
 

@@ -77,6 +77,7 @@ func snapshotRequestToProto(in *SnapshotRequest) *driverpb.SnapshotRequest {
 		Path:    in.Path,
 		Format:  in.Format,
 		Quiesce: in.Quiesce,
+		Key:     in.Key,
 	}
 }
 
@@ -89,6 +90,7 @@ func snapshotRequestFromProto(in *driverpb.SnapshotRequest) *SnapshotRequest {
 		Path:        in.Path,
 		Format:      in.Format,
 		Quiesce:     in.Quiesce,
+		Key:         in.Key,
 	}
 }
 
@@ -177,6 +179,8 @@ func volumeToProto(in *Volume) *driverpb.Volume {
 		out.Kind = &driverpb.Volume_Smb{Smb: smbVolumeToProto(in.SMB)}
 	case VolumeNFS:
 		out.Kind = &driverpb.Volume_Nfs{Nfs: nfsVolumeToProto(in.NFS)}
+	case VolumeNVMe:
+		out.Kind = &driverpb.Volume_Nvme{Nvme: nvmeVolumeToProto(in.NVMe)}
 	}
 	return out
 }
@@ -205,6 +209,7 @@ func volumeFromProto(in *driverpb.Volume) *Volume {
 		ISCSI:      iscsiVolumeFromProto(in.GetIscsi()),
 		SMB:        smbVolumeFromProto(in.GetSmb()),
 		NFS:        nfsVolumeFromProto(in.GetNfs()),
+		NVMe:       nvmeVolumeFromProto(in.GetNvme()),
 	}
 }
 
@@ -316,6 +321,19 @@ func iscsiPathToProto(in *ISCSIPath) *driverpb.ISCSIPath {
 
 func iscsiPathFromProto(in *driverpb.ISCSIPath) *ISCSIPath {
 	return &ISCSIPath{Portal: in.GetPortal(), IQN: in.GetIqn(), LUN: int(in.GetLun())}
+}
+
+func nvmeVolumeToProto(in *NVMeVolume) *driverpb.NVMeVolume {
+	return &driverpb.NVMeVolume{Portals: in.Portals, Nqn: in.NQN, HostNqn: in.HostNQN, Uuid: in.UUID, Nguid: in.NGUID,
+		Nsid: in.NSID}
+}
+
+func nvmeVolumeFromProto(in *driverpb.NVMeVolume) *NVMeVolume {
+	if in == nil {
+		return nil
+	}
+	return &NVMeVolume{Portals: in.Portals, NQN: in.Nqn, HostNQN: in.HostNqn, UUID: in.Uuid, NGUID: in.Nguid,
+		NSID: in.Nsid}
 }
 
 func nfsVolumeToProto(in *NFSVolume) *driverpb.NFSVolume {

@@ -376,7 +376,14 @@ type Image struct {
 	SHA512      string            // hex, of the file as the image service holds it
 	VirtualSize int64             // bytes
 	Properties  map[string]string // hw_disk_bus, hw_vif_model, ...
+	// Key is the passphrase of a file that Snapshot has encrypted, and nil for any other. It comes only with
+	// Create, Rebuild and Rescue, so no disk may depend on the file afterwards. Never store or log it.
+	Key []byte
 }
+
+// TraitEncryptedImages marks a host that honours SnapshotRequest.Key and Image.Key, and writes the data of such
+// an image nowhere in the clear. Other hosts get neither key.
+const TraitEncryptedImages = "CUSTOM_ENCRYPTED_IMAGES"
 
 // InstanceStatus is a guest as the hypervisor has it.
 type InstanceStatus struct {

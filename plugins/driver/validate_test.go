@@ -82,6 +82,29 @@ func TestValidateISCSIPaths(t *testing.T) {
 	require.NotContains(t, err.Error(), "s3cret")
 }
 
+func TestValidateNVMe(t *testing.T) {
+	t.Parallel()
+	const id = "0a1b2c3d-0000-4000-8000-00000000000f"
+	portals := []string{"192.0.2.1:4420"}
+	for _, c := range []struct {
+		want   string
+		volume NVMeVolume
+	}{
+		{"needs Portals", NVMeVolume{NQN: "n", NSID: 1}},
+		{"exactly one of UUID", NVMeVolume{Portals: portals, NQN: "n"}},
+		{"exactly one of UUID", NVMeVolume{Portals: portals, NQN: "n", UUID: id, NSID: 1}},
+		{"invalid NVMe.NGUID", NVMeVolume{Portals: portals, NQN: "n", NGUID: "0a1b"}},
+		{"invalid NVMe.NQN", NVMeVolume{Portals: portals, UUID: id}},
+		{"invalid NVMe.NQN", NVMeVolume{Portals: portals, NQN: "n,transport=loop", UUID: id}},
+		{"invalid NVMe.HostNQN", NVMeVolume{Portals: portals, NQN: "n", HostNQN: "h\n", UUID: id}},
+		{"invalid NVMe.Portals", NVMeVolume{Portals: []string{"san.example:4420"}, NQN: "n", UUID: id}},
+		{"invalid NVMe.Portals", NVMeVolume{Portals: []string{"[fe80::1%a,b]:4420"}, NQN: "n", UUID: id}},
+	} {
+		v := Volume{ID: "v", NVMe: &c.volume}
+		require.ErrorContains(t, v.Validate(), c.want)
+	}
+}
+
 func TestValidateFilter(t *testing.T) {
 	t.Parallel()
 	all := netip.MustParsePrefix("0.0.0.0/0")

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"net"
+	"net/netip"
 	"path"
 	"regexp"
 	"strconv"
@@ -20,15 +21,16 @@ const (
 	VolumeISCSI VolumeKind = "iscsi"
 	VolumeSMB   VolumeKind = "smb"
 	VolumeNFS   VolumeKind = "nfs"
+	VolumeNVMe  VolumeKind = "nvme"
 )
 
-// Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD, ISCSI, SMB and NFS is
-// set, and says how the hypervisor reaches the data. The SDK refuses any other volume before the
-// driver sees it.
+// Volume is one block device of a guest. Exactly one of File, Block, NBD, RBD, ISCSI, SMB, NFS and
+// NVMe is set, and says how the hypervisor reaches the data. The SDK refuses any other volume before
+// the driver sees it.
 //
 // The agent prepares what the host needs (an NBD server, a mounted file system, a mapped device)
-// before the call, and removes it after DetachVolume or Destroy has returned. RBD, iSCSI, SMB and NFS
-// are the exceptions: the driver, or its hypervisor, connects to the cluster, target or share, and
+// before the call, and removes it after DetachVolume or Destroy has returned. RBD, iSCSI, SMB, NFS and
+// NVMe are the exceptions: the driver, or its hypervisor, connects to the cluster, target or share, and
 // disconnects. Where the host itself has logged in, the agent sends the resulting device as Block.
 //
 // A driver never exports or removes the data of a volume, and copies it only in SwapVolume. It keeps
@@ -57,6 +59,7 @@ type Volume struct {
 	ISCSI *ISCSIVolume
 	SMB   *SMBVolume
 	NFS   *NFSVolume
+	NVMe  *NVMeVolume
 }
 
 // CacheMode is how the host caches a volume's data, by QEMU's names.
@@ -134,6 +137,16 @@ type ISCSIPath struct {
 	LUN    int
 }
 
+// NVMeVolume is a namespace of an NVMe subsystem that is reached over TCP. The driver connects.
+type NVMeVolume struct {
+	Portals []string // IP address:port, to be used together
+	NQN     string   // of the subsystem
+	HostNQN string   // the name with which the host connects; "" for its own
+	// Exactly one of these identifies the namespace. UUID and NGUID have the form of a UUID, in lower case.
+	UUID, NGUID string
+	NSID        uint32
+}
+
 // NFSVolume is a disk file on an NFS server.
 type NFSVolume struct {
 	Server string // name or IP address
@@ -155,7 +168,7 @@ func (v *Volume) Kind() VolumeKind {
 	return only([]kindOf[VolumeKind]{
 		{VolumeFile, v.File != nil}, {VolumeBlock, v.Block != nil}, {VolumeNBD, v.NBD != nil},
 		{VolumeRBD, v.RBD != nil}, {VolumeISCSI, v.ISCSI != nil}, {VolumeSMB, v.SMB != nil},
-		{VolumeNFS, v.NFS != nil},
+		{VolumeNFS, v.NFS != nil}, {VolumeNVMe, v.NVMe != nil},
 	})
 }
 
@@ -231,8 +244,10 @@ func (v *Volume) Validate() error {
 		return v.SMB.validate(what)
 	case VolumeNFS:
 		return v.NFS.validate(what)
+	case VolumeNVMe:
+		return v.NVMe.validate(what)
 	}
-	return Errorf(KindInvalid, "%s: exactly one of File, Block, NBD, RBD, ISCSI, SMB and NFS must be set", what)
+	return Errorf(KindInvalid, "%s: exactly one of File, Block, NBD, RBD, ISCSI, SMB, NFS and NVMe must be set", what)
 }
 
 func (n *NBDVolume) validate(what string) error {
@@ -281,6 +296,34 @@ func (p *ISCSIPath) validate(what string) error {
 		return wrong(what, "ISCSI.Paths.IQN", p.IQN, "a letter or digit, then letters, digits and .:_-")
 	case p.LUN < 0:
 		return wrong(what, "ISCSI.Paths.LUN", p.LUN, "0 or more")
+	}
+	return nil
+}
+
+var (
+	// nvmeName excludes the comma, which separates the options that the kernel gets.
+	nvmeName    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9.:_@#+/-]*$`)
+	namespaceID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+)
+
+func (n *NVMeVolume) validate(what string) error {
+	const name = "a letter or digit, then letters, digits and .:_@#+/-"
+	identifier := only([]kindOf[string]{{"UUID", n.UUID != ""}, {"NGUID", n.NGUID != ""}, {"NSID", n.NSID != 0}})
+	switch id := n.UUID + n.NGUID; {
+	case len(n.Portals) == 0 || identifier == "":
+		return Errorf(KindInvalid, "%s: NVMe needs Portals, and exactly one of UUID, NGUID and NSID", what)
+	case id != "" && !namespaceID.MatchString(id):
+		return wrong(what, "NVMe."+identifier, id, "the form of a UUID, in lower case")
+	case !nvmeName.MatchString(n.NQN):
+		return wrong(what, "NVMe.NQN", n.NQN, name)
+	case n.HostNQN != "" && !nvmeName.MatchString(n.HostNQN):
+		return wrong(what, "NVMe.HostNQN", n.HostNQN, name)
+	}
+	for _, portal := range n.Portals {
+		address, err := netip.ParseAddrPort(portal)
+		if err != nil || address.Addr().Zone() != "" {
+			return wrong(what, "NVMe.Portals", portal, "an IP address and the number of a port")
+		}
 	}
 	return nil
 }
@@ -353,6 +396,9 @@ type SnapshotRequest struct {
 	Path    string
 	Format  string // one of Capabilities.ImageFormats
 	Quiesce bool   // freeze the guest's file systems around the moment
+	// Key is set for a guest with encrypted local disks. The file must then be qcow2 with LUKS, and have this
+	// passphrase. Never store or log it.
+	Key []byte
 }
 
 // VolumeSnapshotRequest makes or removes an assisted snapshot of a file-based volume.
@@ -368,7 +414,9 @@ type VolumeSnapshotRequest struct {
 type VolumeConnector struct {
 	IP, Host, InitiatorName string
 	Multipath               bool
-	Attributes              map[string]string
+	// Attributes are further keys of the connector. The agent passes on os_type, platform, and for a
+	// driver with VolumeNVMe nqn, nvme_hostid and nvme_native_multipath ("true" or "false").
+	Attributes map[string]string
 }
 
 // ShareRequest mounts or unmounts a shared file system for a guest.

@@ -33,7 +33,7 @@ func fill(v reflect.Value, n *int) {
 		v.SetString(fmt.Sprintf("S%d", *n))
 	case reflect.Int, reflect.Int64:
 		v.SetInt(int64(*n))
-	case reflect.Uint64:
+	case reflect.Uint32, reflect.Uint64:
 		v.SetUint(uint64(*n))
 	case reflect.Float64:
 		v.SetFloat(float64(*n) + 0.5)
@@ -85,7 +85,7 @@ func makeValid(v reflect.Value, n int) {
 		kinds := volumeKinds()
 		device.Cache, device.Encryption.Format = CacheNone, "luks"
 		device.File, device.Block, device.NBD, device.RBD, device.ISCSI, device.SMB = nil, nil, nil, nil, nil, nil
-		device.NFS = nil
+		device.NFS, device.NVMe = nil, nil
 		kinds[n%len(kinds)](device)
 	case *Capabilities:
 		device.Methods = []string{"Pause", "Resume", "SetLease", MethodUpdateInterface}
@@ -190,6 +190,8 @@ func (openPorts) Capabilities(context.Context) (*Capabilities, error) {
 }
 
 func volumeKinds() []func(*Volume) {
+	const namespace = "0a1b2c3d-0000-4000-8000-00000000000f"
+	portals := []string{"192.0.2.1:4420", "[2001:db8::1]:4420"}
 	return []func(*Volume){
 		func(v *Volume) { v.File = &FileVolume{Path: "/v/disk", Format: "qcow2"} },
 		func(v *Volume) { v.Block = &BlockVolume{Path: "/dev/sdx"} },
@@ -203,6 +205,11 @@ func volumeKinds() []func(*Volume) {
 			v.ISCSI = &ISCSIVolume{Portals: []string{"a:3260", "b:3260"}, IQN: "iqn.2026-01.example:v", LUN: 1,
 				User: "u", Password: "p", Paths: []ISCSIPath{{Portal: "b:3260", IQN: "iqn.2026-01.example:w", LUN: 2}}}
 		},
+		func(v *Volume) {
+			v.NVMe = &NVMeVolume{Portals: portals, NQN: "nqn.v", HostNQN: "nqn.h", UUID: namespace}
+		},
+		func(v *Volume) { v.NVMe = &NVMeVolume{Portals: portals, NQN: "nqn.v", NGUID: namespace} },
+		func(v *Volume) { v.NVMe = &NVMeVolume{Portals: portals, NQN: "nqn.v", NSID: 10} },
 		func(v *Volume) { v.NFS = &NFSVolume{Server: "files", Path: "/volumes/v", Format: "raw"} },
 		func(v *Volume) {
 			v.SMB = &SMBVolume{Share: `\\files\volumes`, File: `a\v.vhdx`, Format: "vhdx", User: "u", Password: "p"}

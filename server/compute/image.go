@@ -46,9 +46,14 @@ func (s *Service) bootableImage(ctx context.Context, caller policy.Caller, id st
 		if part == "" {
 			continue
 		}
-		if _, err := s.activeImage(ctx, caller, string(part), ins); structs.IsKind(err, structs.KindInvalid) {
+		file, err := s.activeImage(ctx, caller, string(part), ins)
+		if err == nil && file.Encrypted {
+			err = invalid("It is an encrypted disk.")
+		}
+		if structs.IsKind(err, structs.KindInvalid) {
 			return nil, invalid("Image %s needs image %s as its kernel or ramdisk: %v", img.ID, part, err)
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -102,6 +107,11 @@ func (s *Service) resolveBoot(ctx context.Context, caller policy.Caller, rd stat
 func takeImage(caller policy.Caller, spec *CreateSpec, ins *instances.Instance, img *images.Image) (err error) {
 	if err := checkFit(caller, img, &ins.Flavor); err != nil {
 		return err
+	}
+	if img.Encrypted && !ins.Flavor.HardwareInput(img.Properties).Encrypted() {
+		return invalid("Image %s is encrypted, and the disks of the instance would not be (want a flavor with "+
+			"hw:ephemeral_encryption=true, or one without that key and hw_ephemeral_encryption=true on the image).",
+			img.ID)
 	}
 	if ins.DiskConfig, err = diskConfig(img, spec.DiskConfig); err != nil {
 		return err

@@ -383,7 +383,7 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 		req.Instances = append(req.Instances, ins)
 		req.Operations = append(req.Operations, op)
 		if ins.NeedsKey() {
-			req.Keys = append(req.Keys, []byte(nomadlike.NewHexID()+nomadlike.NewHexID()))
+			req.Keys = append(req.Keys, newKey())
 		}
 		if len(model.disks) > 0 {
 			req.Disks = append(req.Disks, disksFor(model.disks, ins.ID))

@@ -24,7 +24,7 @@ func (s *Service) Shelve(ctx context.Context, caller policy.Caller, id structs.I
 		return s.start(ctx, caller, op)
 	}
 	op.Args.OffloadAfter = s.OffloadAfter
-	return s.makeImage(ctx, caller, rd, op, s.newImage(rd, ins, ins.Name+"-shelved", nil))
+	return s.makeImage(ctx, caller, rd, ins, op, s.newImage(rd, ins, ins.Name+"-shelved", nil))
 }
 
 // ShelveOffload takes a shelved instance off its host at once.

@@ -8,6 +8,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -47,7 +49,7 @@ func (s *Service) Snapshot(ctx context.Context, caller policy.Caller, id structs
 	if ins.Flavor.RootOnVolume {
 		return img.ID, s.snapshotVolumes(ctx, caller, rd, ins, img)
 	}
-	return img.ID, s.makeImage(ctx, caller, rd, op, img)
+	return img.ID, s.makeImage(ctx, caller, rd, ins, op, img)
 }
 
 // Backup is Snapshot that also deletes the oldest backups of the type, as the rotation says.
@@ -66,7 +68,7 @@ func (s *Service) Backup(ctx context.Context, caller policy.Caller, id structs.I
 	img, op := s.newImage(rd, ins, spec.Name, spec.Metadata), newOperation(caller, ins, instances.OpBackup)
 	img.Properties["image_type"], img.Properties["backup_type"] = "backup", spec.Type
 	op.Args.BackupType, op.Args.Rotation = spec.Type, spec.Rotation
-	return img.ID, s.makeImage(ctx, caller, rd, op, img)
+	return img.ID, s.makeImage(ctx, caller, rd, ins, op, img)
 }
 
 func (spec *SnapshotSpec) check(rd state.Reader, ins *instances.Instance) error {
@@ -78,14 +80,18 @@ func (spec *SnapshotSpec) check(rd state.Reader, ins *instances.Instance) error 
 
 // makeImage starts an operation that makes an image. One log entry adds both, so neither exists
 // without the other.
-func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.Reader, op instances.Operation,
-	img *images.Image) error {
+func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.Reader, ins *instances.Instance,
+	op instances.Operation, img *images.Image) error {
+	key, err := s.imageKey(rd, ins)
+	if err != nil {
+		return err
+	}
 	undo, err := s.Images.Create(ctx, caller, img)
 	if err != nil {
 		return err
 	}
 	op.Args.NewImageID = img.ID
-	err = s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op, Image: img,
+	err = s.propose(ctx, caller, &instances.OperationCreateRequest{Operation: op, Image: img, ImageKey: key,
 		ImageLimits: images.GetImageLimits(rd, img.ProjectID, s.ImageLimits)})
 	// After a timeout the operation may have started, and then it needs the image.
 	if err != nil && !structs.IsKind(err, structs.KindUnavailable) && !structs.IsKind(err, structs.KindTimeout) {
@@ -93,6 +99,24 @@ func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.
 	}
 	return imageLimitError(err, img)
 }
+
+// imageKey returns a new key for an image of an instance's root disk, or nil if that disk is not encrypted. It is
+// not the instance's key, because other projects may get the image.
+func (s *Service) imageKey(rd state.Reader, ins *instances.Instance) ([]byte, error) {
+	const refusal = "The root disk of instance %s is encrypted, and an image of it is not available %s."
+	switch {
+	case !ins.Encrypted():
+		return nil, nil
+	case s.Images.Endpoint() != "": // its users could replace or delete the image, and the key would not follow
+		return nil, conflict(refusal, ins.ID, "with an external Image service")
+	case !settings.Reached(rd, fsm.FormatVersions):
+		return nil, conflict(refusal, ins.ID, "until every server is upgraded")
+	}
+	return newKey(), nil
+}
+
+// newKey returns a random passphrase for LUKS.
+func newKey() []byte { return []byte(nomadlike.NewHexID() + nomadlike.NewHexID()) }
 
 // imageLimitError gives the refusal by a limit of the Image service the words of Nova.
 func imageLimitError(err error, img *images.Image) error {
@@ -117,6 +141,9 @@ func (s *Service) newImage(rd state.Reader, ins *instances.Instance, name string
 		delete(properties, name)
 	}
 	properties["image_type"] = "snapshot"
+	if ins.Encrypted() && !ins.Flavor.RootOnVolume { // so that the flavor need not ask for it
+		properties["hw_ephemeral_encryption"] = "true"
+	}
 	maps.Copy(properties, metadata)
 	properties["instance_uuid"], properties["user_id"] = string(ins.ID), string(ins.UserID)
 	properties["base_image_ref"] = string(ins.ImageID)

@@ -39,6 +39,10 @@ func (s *Service) Download(ctx context.Context, caller policy.Caller, id structs
 	if !i.HasData() {
 		return i, nil, nil
 	}
+	if i.Encrypted { // the file would look like a backup, and be none
+		return nil, nil, forbidden("Image %s is encrypted with a key that never leaves this cloud, so it cannot be "+
+			"downloaded or copied to another region.", i.ID)
+	}
 	b := &blobReader{size: i.Size, open: func() (io.ReadCloser, int64, error) {
 		if i.SHA512 == "" { // the image of an instance that boots from a volume
 			return io.NopCloser(strings.NewReader("")), 0, nil

@@ -5,11 +5,13 @@ import (
 	"context"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/internal/paging"
@@ -176,17 +178,34 @@ func (s *Service) AuthorizeSnapshot(caller policy.Caller, i *images.Image) error
 }
 
 // Delete deletes an image. Its data is removed once no image refers to it. The error is of
-// KindForbidden if the image is protected.
+// KindForbidden if the image is protected, and of KindConflict if it is the only disk of an instance.
 func (s *Service) Delete(ctx context.Context, caller policy.Caller, id structs.ImageID) error {
 	missing := notFound("Failed to find image %s to delete", id)
-	if _, _, err := s.find(ctx, caller, RuleDelete, id, missing); err != nil {
+	rd, i, err := s.find(ctx, caller, RuleDelete, id, missing)
+	if err != nil {
 		return err
 	}
-	_, err := images.ImageDelete.Propose(ctx, s.core, &images.ImageDeleteRequest{ID: id})
+	if ins := offloadedTo(rd, i); ins != nil {
+		return conflict("Image %s is the only copy of the disk of the shelved instance %s. Unshelve or delete that "+
+			"instance, which removes the image too.", id, ins.ID)
+	}
+	_, err = images.ImageDelete.Propose(ctx, s.core, &images.ImageDeleteRequest{ID: id})
 	if structs.IsKind(err, structs.KindNotFound) {
 		return missing
 	}
 	return err
+}
+
+// offloadedTo returns the instance whose disk is only in an image, or may be when its operation has ended; or nil.
+func offloadedTo(rd state.Reader, i *images.Image) *instances.Instance {
+	for _, vm := range []instances.VMState{instances.VMShelved, instances.VMShelvedOffloaded} {
+		for ins := range instances.InstancesInState(rd, vm, "", math.MaxInt64) {
+			if ins.ShelvedImageID == i.ID && (vm == instances.VMShelvedOffloaded || ins.OperationID != "") {
+				return ins
+			}
+		}
+	}
+	return nil
 }
 
 // limits returns the limits of a project's images.

@@ -123,6 +123,8 @@ func (a access) importable(method string, i *images.Image) error {
 		return conflict("Image with status active cannot be target for import")
 	case i.Status != images.ImageActive && copies:
 		return conflict("Only images with status active can be targeted for copying")
+	case i.Encrypted && !copies:
+		return errHostWrites(i)
 	case i.Status != images.ImageQueued && (method == images.ImportDownload || method == images.ImportRegion):
 		return conflict("Image needs to be in 'queued' state to use '%s' method", method)
 	case method == images.ImportDirect && (i.Status != images.ImageUploading || !i.Staged()):

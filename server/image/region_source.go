@@ -74,7 +74,8 @@ func (r *remote) get(ctx context.Context, path string, header ...string) (http.H
 	case status == http.StatusNotFound:
 		return nil, nil, notFound("Region %s has no such image in its own Image service.", r.region)
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return nil, nil, forbidden("Region %s does not allow you to download the image.", r.region)
+		return nil, nil, forbidden("Region %s does not allow you to download the image. It allows nobody that for "+
+			"a snapshot of an encrypted disk.", r.region)
 	case err != nil || status >= http.StatusMultipleChoices:
 		return nil, nil, structs.Errorf(structs.KindUnavailable, "Region %s cannot send the image now (HTTP %d).",
 			r.region, status)

@@ -111,6 +111,12 @@ func errTransition(from, to images.ImageStatus) error {
 	return conflict("Image status transition from %s to %s is not allowed", from, to)
 }
 
+// errHostWrites refuses a user's data for an encrypted image. Hosts open such an image with the keys at hand, so
+// it must be one that a host has written.
+func errHostWrites(i *images.Image) error {
+	return conflict("Image %s is encrypted, and gets its data only from the host of its instance.", i.ID)
+}
+
 // begin gives a queued image the status of one whose data the server receives.
 func (s *Service) begin(ctx context.Context, id structs.ImageID, size int64, server structs.ServerID,
 	status images.ImageStatus) (*images.Image, error) {
@@ -119,6 +125,8 @@ func (s *Service) begin(ctx context.Context, id structs.ImageID, size int64, ser
 			return errTransition(i.Status, status)
 		}
 		switch {
+		case i.Encrypted:
+			return errHostWrites(i)
 		case status == images.ImageUploading: // the import checks the formats
 		case i.DiskFormat == "" && i.ContainerFormat == "":
 			return invalid("Properties disk_format, container_format must be set prior to saving data.")

@@ -192,8 +192,8 @@ func (v *vol) startReplica(ctx context.Context, s session, listener *os.File) er
 	if err := v.updateRun(func(r *runState) { r.Replica = &s }); err != nil {
 		return err
 	}
-	c := v.command(replicaDaemon)
-	c.blockdev(rootNode, v.store.chain(s.Files))
+	c := v.unprivilegedCommand(replicaDaemon)
+	c.blockdev(rootNode, v.store.chainNamed(s.Files, c.grantLayers(s.Files)))
 	c.serve(&s.Endpoint)
 	c.export(s.Endpoint.Export, rootNode, accessTo(s.Files))
 	return v.start(ctx, c, listener)

@@ -119,6 +119,9 @@ type command struct {
 	files  map[string][]byte
 	// threaded says that the exports run in a thread of their own.
 	threaded bool
+	// user is the daemon's own user, or 0 for that of the agent. It reaches only the grants.
+	user   int
+	grants []grant
 }
 
 const (
@@ -150,7 +153,7 @@ func (c *command) credentials(side string, e endpoint) string {
 	id := "tls-" + e.id()
 	c.files[filepath.Join(id, "keys.psk")] = []byte("qemu:" + e.Key + "\n")
 	c.files[filepath.Join(id, "dh-params.pem")] = dhParams
-	c.add("object", keyObject(id, side, filepath.Join(string(c.daemon), id)))
+	c.add("object", keyObject(id, side, c.grant(filepath.Join(string(c.daemon), id), groupEnters)))
 	return id
 }
 
@@ -220,11 +223,17 @@ func (v *vol) start(ctx context.Context, c *command, listener *os.File) error {
 	for name, content := range c.files {
 		path := filepath.Join(string(c.daemon), name)
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
+		err = errors.Join(err, share(path, c.user, groupReads))
 	}
 	if err != nil {
 		return err
 	}
+	granted, err := c.openGrants()
+	if err != nil {
+		return err
+	}
+	defer closeAll(granted)
 	ctx, cancel := context.WithTimeout(ctx, v.store.cfg.CopyTimeout)
 	defer cancel()
-	return c.daemon.Start(ctx, listener, c.args...)
+	return c.daemon.Start(ctx, qsd.Inherited{Files: granted, User: c.user}, listener, c.args...)
 }

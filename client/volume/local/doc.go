@@ -17,7 +17,7 @@
 //
 // The engine runs on Layout.Engine and acknowledges a write when all copies that are in sync have
 // it. Guests connect to the engine or a forwarder on a unix socket. Replicas and gateways listen on
-// TCP, each for one client with its own TLS key.
+// TCP, each for one client with its own TLS key. They run as a user that belongs to the volume.
 //
 // A daemon is never reconfigured, but replaced. Its clients wait, reconnect and repeat their open
 // requests. They cannot know that a cache was lost meanwhile, so killing a daemon must lose nothing.

@@ -6,7 +6,9 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -244,6 +246,20 @@ func (r *faultRun) fillDisk() {
 	r.waitForWrites()
 }
 
+// limitFiles fails the writes of a process past the first cluster. It acts as the user of that process, because
+// a root in a container may lack CAP_SYS_RESOURCE.
+func limitFiles(p *os.Process) error {
+	var owner unix.Stat_t
+	if err := unix.Stat(fmt.Sprint("/proc/", p.Pid), &owner); err != nil {
+		return err
+	}
+	cmd := exec.Command("prlimit", fmt.Sprint("--pid=", p.Pid), fmt.Sprint("--fsize=", clusterSize))
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid,
+		NoSetGroups: true}}
+	return cmd.Run()
+}
+
 // failWrites makes a disk full without a warning. The guest may see errors until the copy is stale.
 func (r *faultRun) failWrites() {
 	r.waitForSync()
@@ -254,9 +270,7 @@ func (r *faultRun) failWrites() {
 	r.guest.mayFail.Store(true)
 	defer r.guest.mayFail.Store(false)
 	r.waitFor("the failing copy to be stale", func() bool {
-		withProcess(r.daemon(host, name), func(p *os.Process) error {
-			return unix.Prlimit(p.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: clusterSize, Max: clusterSize}, nil)
-		})
+		withProcess(r.daemon(host, name), limitFiles)
 		return len(r.Layout().InSync()) == 1
 	})
 	withProcess(r.daemon(host, name), (*os.Process).Kill) // it may be a successor that has got the limit

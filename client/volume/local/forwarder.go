@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
@@ -167,8 +168,14 @@ func (v *vol) ensureGateways(ctx context.Context) error {
 }
 
 func (v *vol) startGateway(ctx context.Context, host structs.HostID, e endpoint, listener *os.File) error {
-	c := v.command(gatewayDaemon(host))
-	c.blockdev(rootNode, nbdClient(node{"type": "unix", "path": v.socket()}, gatewayExport))
+	c := v.unprivilegedCommand(gatewayDaemon(host))
+	// The engine may be one that a release without such users has started.
+	if err := share(v.socket(), c.user, groupWrites); err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	dir, name := filepath.Split(v.socket())
+	socket := filepath.Join(c.grant(dir, keepMode), name) // by its folder, because each engine has a new one
+	c.blockdev(rootNode, nbdClient(node{"type": "unix", "path": socket}, gatewayExport))
 	c.serve(&e)
 	c.export(e.Export, rootNode, forward)
 	return v.start(ctx, c, listener)

@@ -178,9 +178,19 @@ func (v *vol) holdSocket() error {
 	v.endCheck()
 	v.mu.Unlock()
 	if err == nil && v.listener == nil {
-		v.listener, err = qsd.ListenAfter(v.socket(), v.store.guestUID, v.closeGate)
+		v.listener, err = v.listenForUsers(v.socket())
 	}
 	return err
+}
+
+// listenForUsers returns a socket for the guests and the gateways.
+func (v *vol) listenForUsers(path string) (*os.File, error) {
+	return qsd.ListenAfter(path, v.store.guestUID, func(socket string) error {
+		if err := share(socket, v.daemonUser(), groupWrites); err != nil {
+			return err
+		}
+		return v.closeGate(socket)
+	})
 }
 
 // listens reports whether the engine or the forwarder accepts guests.

@@ -140,7 +140,7 @@ func (l *lab) boot(host structs.HostID) *guest {
 	c.serve(nil)
 	c.export("disk", rootNode, forward)
 	l.t.Cleanup(g.kill)
-	require.NoError(l.t, g.qemu.Start(context.Background(), listener, c.args...))
+	require.NoError(l.t, g.qemu.Start(context.Background(), qsd.Inherited{}, listener, c.args...))
 	return g
 }
 

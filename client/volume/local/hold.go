@@ -66,7 +66,7 @@ func (v *vol) snapshotBehindBarrier(ctx context.Context, id structs.SnapshotID,
 		}
 		barrier = qsd.NewBarrier(v.socket())
 		queue := v.takeListener()
-		v.listener, err = qsd.ListenAfter(barrier.Behind, v.store.guestUID, v.closeGate)
+		v.listener, err = v.listenForUsers(barrier.Behind)
 		return errors.Join(err, barrier.Close(queue, limit))
 	})
 	if err != nil && barrier != nil {

@@ -49,10 +49,13 @@ func (v *vol) paths() []string {
 
 // chain returns the node for layers, the top one last. The lower files are not locked, because
 // a merge writes to them; see beginMerge.
-func (s *Store) chain(paths []string) node {
+func (s *Store) chain(paths []string) node { return s.chainNamed(paths, paths) }
+
+// chainNamed is chain for a process that opens the layers by other names.
+func (s *Store) chainNamed(paths, names []string) node {
 	var top node
 	for i, path := range paths {
-		file := node{"driver": "file", "filename": path, "cache": node{"direct": s.directIO()}, "discard": "unmap"}
+		file := node{"driver": "file", "filename": names[i], "cache": node{"direct": s.directIO()}, "discard": "unmap"}
 		if s.nativeAIO() {
 			file["aio"] = "native"
 		}

@@ -72,6 +72,7 @@ type Store struct {
 
 	rebuilds, pulls, merges semaphore
 	directIO                func() bool
+	hasDaemonUsers          func() bool
 
 	// Tests replace these. step is called before each change of a record or process.
 	step      func() error
@@ -123,6 +124,7 @@ func New(cfg Config) (*Store, error) {
 		return free, err
 	}
 	s.directIO = sync.OnceValue(func() bool { return supportsDirectIO(s.cfg.Dir) })
+	s.hasDaemonUsers = sync.OnceValue(s.checkDaemonUsers)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s, nil
 }

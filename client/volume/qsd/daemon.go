@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
@@ -42,21 +43,40 @@ type Daemon string
 
 func (d Daemon) path(name string) string { return filepath.Join(string(d), name) }
 
-// Start runs the daemon in its existing directory, and returns when it has processed its arguments.
-// It closes listener. If the daemon fails, the error has its messages.
-func (d Daemon) Start(ctx context.Context, listener *os.File, args ...string) error {
-	return d.StartWith(ctx, Inherited{}, listener, args...)
-}
-
 // Inherited is what a daemon gets from the process that starts it.
 type Inherited struct {
 	Env []string // additional variables, as NAME=value
 	// Files stay open, with their locks, for as long as the daemon lives. The caller closes its own.
 	Files []*os.File
+	// User, unless it is 0, is the id of the daemon's user and group. The daemon then has no capabilities,
+	// and none of this process's variables.
+	User int
 }
 
-// StartWith is Start for a daemon that inherits variables or files.
-func (d Daemon) StartWith(ctx context.Context, in Inherited, listener *os.File, args ...string) error {
+// InheritedPath returns the name under which a daemon can open the file at an index of Inherited.Files. Only
+// the mode of the file must allow that, not those of its folders.
+func InheritedPath(index int) string {
+	const first = 9 // after the descriptors of spawn
+	return fmt.Sprint("/proc/self/fd/", first+index)
+}
+
+// CheckUser returns an error unless this process can start and kill a daemon that has another user. A container
+// may lack the id or the capabilities.
+func CheckUser(id int) error {
+	cmd := exec.Command(Program, "--version")
+	cmd.Dir = "/"
+	cmd.Env = []string{}
+	ownSessionAs(cmd, id)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	denied := cmd.Process.Signal(syscall.Signal(0))
+	return errors.Join(denied, cmd.Wait())
+}
+
+// Start runs the daemon in its existing directory, and returns when it has processed its arguments.
+// It closes listener. If the daemon fails, the error has its messages.
+func (d Daemon) Start(ctx context.Context, in Inherited, listener *os.File, args ...string) error {
 	if err := d.spawn(in, listener, args); err != nil {
 		return fmt.Errorf("cannot start %s: %w", Program, err)
 	}
@@ -101,8 +121,9 @@ func (d Daemon) spawn(in Inherited, listener *os.File, args []string) error {
 		}
 	}()
 
-	// The shell records the pid even if this process is killed meanwhile.
-	cmd := exec.Command("/bin/sh", append([]string{"-c", `"$0" "$@" <&7 & echo $! >&3`, path}, args...)...)
+	// The shell records the pid even if this process is killed meanwhile. The daemon must not be able to change
+	// the pid, which Kill trusts.
+	cmd := exec.Command("/bin/sh", append([]string{"-c", `"$0" "$@" <&7 8>&- & echo $! >&8`, path}, args...)...)
 	cmd.Args = append(cmd.Args, "--chardev", "socket,id=qmp,fd=4,server=on,wait=off", "--monitor", "chardev=qmp")
 	// A second monitor writes events to a file, also while no caller is connected. The daemon holds
 	// both ends of its input, because the end of the input would turn the events off.
@@ -111,14 +132,17 @@ func (d Daemon) spawn(in Inherited, listener *os.File, args []string) error {
 	keep(input, err)
 	_, err = feed.WriteString(`{"execute":"qmp_capabilities"}`)
 	cmd.ExtraFiles = []*os.File{keep(createLocked(d.path(pidFile))), keep(Listen(d.path(monitorFile), -1)),
-		keep(feed, err), listener, input}
+		keep(feed, err), listener, input, keep(os.OpenFile(d.path(pidFile), os.O_WRONLY, 0))}
 	cmd.ExtraFiles = append(cmd.ExtraFiles, in.Files...)
 	cmd.Stdout, cmd.Stderr = keep(os.Create(d.path(eventsFile))), keep(os.Create(d.path(logFile)))
-	cmd.Dir, cmd.Env = "/", slices.Concat(os.Environ(), in.Env, []string{"LC_ALL=C", keepBuffers})
+	cmd.Dir, cmd.Env = "/", slices.Concat(in.Env, []string{"LC_ALL=C", keepBuffers})
+	if in.User == 0 {
+		cmd.Env = append(os.Environ(), cmd.Env...)
+	}
 	if failures != nil {
 		return failures
 	}
-	ownSession(cmd)
+	ownSessionAs(cmd, in.User)
 	return cmd.Run()
 }
 

@@ -33,7 +33,7 @@ func start(t *testing.T, node string) (d Daemon, socket string, err error) {
 	socket = filepath.Join(t.TempDir(), "s")
 	listener, err := Listen(socket, -1)
 	require.NoError(t, err)
-	return d, socket, d.Start(t.Context(), listener, "--blockdev", node+",node-name=disk",
+	return d, socket, d.Start(t.Context(), Inherited{}, listener, "--blockdev", node+",node-name=disk",
 		"--nbd-server", "addr.type=fd,addr.str="+ListenerFD, "--export", "nbd,id=e,node-name=disk,writable=on")
 }
 

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// createLocked replaces a file by a locked one. The lock lasts until every process that has
-// inherited the file has closed it.
+// createLocked replaces a file by an empty and locked one, which it opens for reading. The lock lasts
+// until every process that has inherited the file has closed it.
 func createLocked(path string) (*os.File, error) {
 	if isLocked(path) {
 		return nil, errors.New("it is running already")
 	}
-	f, err := os.Create(path + ".new")
+	f, err := os.OpenFile(path+".new", os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +40,14 @@ func isLocked(path string) bool {
 
 // ownSession keeps signals for this process's group or terminal from the daemon.
 func ownSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }
+
+// ownSessionAs is ownSession for a process with a user and a group of its own. With 0 it has those of this one.
+func ownSessionAs(cmd *exec.Cmd, id int) {
+	ownSession(cmd)
+	if id != 0 {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}
+	}
+}
 
 // killSession kills a process that was started with ownSession, and its children.
 func killSession(cmd *exec.Cmd) { _ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }

@@ -14,6 +14,8 @@ func isLocked(string) bool { return false }
 
 func ownSession(*exec.Cmd) {}
 
+func ownSessionAs(*exec.Cmd, int) {}
+
 func killSession(cmd *exec.Cmd) { _ = cmd.Process.Kill() }
 
 func punchHole(*os.File, int64) error { return errors.ErrUnsupported }

@@ -53,7 +53,7 @@ func (s *Store) start(ctx context.Context, e export, files ...*os.File) error {
 	maps.Copy(root, e.disk.Node)
 	server := qemuimg.Node{"addr": qemuimg.Node{"type": "fd", "str": qsd.ListenerFD}}
 	options := exportOptions("export", e.volume, e.writable)
-	err = e.daemon.StartWith(ctx, qsd.Inherited{Env: e.disk.Env, Files: files}, listener,
+	err = e.daemon.Start(ctx, qsd.Inherited{Env: e.disk.Env, Files: files}, listener,
 		"--blockdev", root.String(), "--nbd-server", server.String(), "--export", options.String())
 	if qemuimg.IsLocked(err) {
 		return structs.Errorf(structs.KindConflict, "volume %s is being copied: %w", e.volume, err)

@@ -42,6 +42,9 @@ type Client struct {
 	// File system of new [config drives](guest-data.md): `iso9660`, a CD-ROM, or `vfat`, a disk
 	// (not with `hyperv`).
 	ConfigDriveFormat string `hcl:"config_drive_format,optional" default:"iso9660"`
+	// New config drives of guests on a subnet without DHCP also have Debian's
+	// [`/etc/network/interfaces`](guest-data.md#static-addresses-for-older-images). Nova: `flat_injected`.
+	ConfigDriveInterfaces bool `hcl:"config_drive_interfaces,optional"`
 	// The directory in which libvirt and QEMU look for certificates, usually `/etc/pki`. The agent keeps those of
 	// [live migration](live-migration.md#certificates) there. It needs `tls.auto`. `kilonova init` and `join` set it.
 	MigrationPKIDir string `hcl:"migration_pki_dir,optional" unset:"none"`

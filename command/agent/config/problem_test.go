@@ -88,7 +88,7 @@ var refusals = []struct {
 		"bridge_mappings = { public = \"br0\" }\n}\n}", []string{`7,1: client.network.nat_address: conflicts`}},
 	{"unknown key in a block", serverBase + "client {\n  enable = true\n}",
 		[]string{
-			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: ceph_key_files, config_drive_format, cpu_dedicated_set, cpu_metrics, cpu_shared_set, device_spec, drivers, enabled, encrypt, hosts, mediated_types, migration_pki_dir, resume_guests_state_on_host_boot, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, image_rbd { }, network { }, reserved { }, vencrypt { }, volumes { }.`,
+			`7,3: client: An argument named "enable" is not expected here. Did you mean "enabled"? Known here: ceph_key_files, config_drive_format, config_drive_interfaces, cpu_dedicated_set, cpu_metrics, cpu_shared_set, device_spec, drivers, enabled, encrypt, hosts, mediated_types, migration_pki_dir, resume_guests_state_on_host_boot, retry_interval, retry_join, retry_max_attempts, simulated_hosts, state_dir, image_rbd { }, network { }, reserved { }, vencrypt { }, volumes { }.`,
 		}},
 	{"unknown block", serverBase + "clinet { }",
 		[]string{

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -93,21 +92,13 @@ func inside(space netns.NsHandle, f func() error) error {
 	return <-done
 }
 
-// networkOf returns the network namespace of the controller's child that has the ids of a container.
+// networkOf returns the network namespace of a controller's container.
 func networkOf(controller int) (netns.NsHandle, error) {
-	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", controller))
+	process, err := initOf(controller)
 	if err != nil {
 		return netns.None(), err
 	}
-	for pid := range strings.FieldsSeq(string(children)) {
-		ids, _ := os.ReadFile("/proc/" + pid + "/uid_map") // the process may have ended
-		var inner, outer uint32
-		_, err := fmt.Sscan(string(ids), &inner, &outer)
-		if err == nil && outer >= domain.FirstID {
-			return openSpace("/proc/" + pid + "/ns/net")
-		}
-	}
-	return netns.None(), fmt.Errorf("process %d has no container", controller)
+	return openSpace(process + "/ns/net")
 }
 
 // openSpace opens a namespace of a container. libvirt may report the start before the container has executed its

@@ -20,6 +20,8 @@ import (
 const (
 	editTimeout = 10 * time.Minute
 	longestFile = 1 << 20 // that is read from a guest, in bytes
+	// transferPath is where guestfish finds GuestFiles.transfer: the first of its extra files.
+	transferPath = "/proc/self/fd/3"
 )
 
 // Guestfish edits the files in a disk with libguestfs, whose own virtual machine mounts the file systems.
@@ -85,7 +87,7 @@ func newCache() (string, error) {
 
 func (g Guestfish) session(ctx context.Context, socket string, edit func(*GuestFiles) error) error {
 	dir := filepath.Dir(socket)
-	transfer, err := os.CreateTemp(dir, "")
+	transfer, err := memoryFile() // the files of an encrypted disk must not reach another disk
 	if err != nil {
 		return err
 	}
@@ -97,7 +99,8 @@ func (g Guestfish) session(ctx context.Context, socket string, edit func(*GuestF
 	defer os.RemoveAll(cache)
 	c := g.command(socket, cache)
 	defer c.Close()
-	if err := errors.Join(c.Give(transfer.Name()), c.Give(socket), c.Give(dir), c.Give(cache)); err != nil {
+	c.ExtraFiles = []*os.File{transfer}
+	if err := errors.Join(c.Give(socket), c.Give(dir), c.Give(cache)); err != nil {
 		return err
 	}
 	commands, err := c.StdinPipe()
@@ -175,7 +178,7 @@ func (f *GuestFiles) Read(path string) string {
 	if size, err := strconv.Atoi(f.Do("filesize", path)); err != nil || size > longestFile {
 		f.err = cmp.Or(f.err, fmt.Errorf("%q is too large (want at most %d bytes)", path, longestFile))
 	}
-	f.Do("download", path, f.transfer.Name())
+	f.Do("download", path, transferPath)
 	content, err := io.ReadAll(io.NewSectionReader(f.transfer, 0, longestFile))
 	f.err = cmp.Or(f.err, err)
 	return string(content)
@@ -185,5 +188,5 @@ func (f *GuestFiles) Read(path string) string {
 func (f *GuestFiles) Write(path string, content []byte) {
 	_, err := f.transfer.WriteAt(content, 0)
 	f.err = cmp.Or(f.err, err, f.transfer.Truncate(int64(len(content))))
-	f.Do("upload", f.transfer.Name(), path)
+	f.Do("upload", transferPath, path)
 }

@@ -120,9 +120,13 @@ func keyArguments(d *domain.Disk) ([]string, error) {
 	case d.Secret == "" && d.Pool == nil:
 		return nil, nil
 	case d.Key == nil:
-		return nil, driver.Errorf(driver.KindConflict, "the key of the disk %s is not known", d.Path)
+		return nil, unknownKey(d)
 	}
 	return []string{"--object", "secret,file=/dev/stdin,id=" + secretID}, nil
+}
+
+func unknownKey(d *domain.Disk) error {
+	return driver.Errorf(driver.KindConflict, "the key of the disk %s is not known", d.Path)
 }
 
 // CopyTo writes the content of a disk to a new file that needs no other. The copy of an encrypted disk
@@ -133,7 +137,12 @@ func (q QemuImg) CopyTo(ctx context.Context, from *domain.Disk, path, format str
 			return q.run(ctx, from, []string{"convert", "-q", "-O", format, "--", name, path})
 		})
 	}
-	to := &domain.Disk{Path: path, Format: "qcow2", Secret: from.Secret, Key: from.Key}
+	return q.CopyWithKey(ctx, from, path, from.Key)
+}
+
+// CopyWithKey writes the content of a disk to a new qcow2 file that is encrypted with key.
+func (q QemuImg) CopyWithKey(ctx context.Context, from *domain.Disk, path string, key []byte) error {
+	to := domain.EncryptedFile(path, key)
 	size, err := q.Size(ctx, from)
 	if err == nil {
 		err = q.Create(ctx, to, size, nil)
@@ -145,14 +154,17 @@ func (q QemuImg) CopyTo(ctx context.Context, from *domain.Disk, path, format str
 }
 
 // CopyInto writes the content of a disk to the beginning of a new disk without a base. If from
-// is encrypted, to must have the same key.
+// is encrypted, to must be too, with any key.
 func (q QemuImg) CopyInto(ctx context.Context, from, to *domain.Disk) error {
 	args := []string{"convert", "-q", "-n", "-O", to.Format}
 	if !to.Block {
 		args = append(args, "--target-is-zero")
 	}
+	if from.Secret != "" {
+		return q.copyEncrypted(ctx, from, to, args)
+	}
 	write := func(name string) error { return q.run(ctx, to, append(args, "--", name, ChainOf(to))) }
-	if from.Format == "raw" || from.Base != nil || from.Secret != "" {
+	if from.Format == "raw" || from.Base != nil {
 		return q.withChain(ctx, from, write)
 	}
 	// It may be a user's image.
@@ -161,6 +173,24 @@ func (q QemuImg) CopyInto(ctx context.Context, from, to *domain.Disk) error {
 	}
 	return confine.Export(ctx, from.Path, from.Format, func(content confine.Node) error {
 		return write(confine.Name(content))
+	})
+}
+
+// copyEncrypted runs a conversion that gets the key of each disk through a pipe of its own.
+func (q QemuImg) copyEncrypted(ctx context.Context, from, to *domain.Disk, args []string) error {
+	if to.Secret == "" {
+		return driver.Errorf(driver.KindInvalid, "the disk %s is encrypted, and its copy would not be", from.Path)
+	}
+	if from.Key == nil {
+		return unknownKey(from)
+	}
+	p := newProgram(string(q), args...)
+	defer func() { _ = p.Close() }() // run has reported it, unless open has failed
+	return p.open(ctx, q, Source{Disk: from}, func(source confine.Node) error {
+		target := nodeOf(to)
+		p.complete(target, to.Key)
+		p.Args = append(p.Args, "--", confine.Name(source), confine.Name(target))
+		return p.run(ctx)
 	})
 }
 

@@ -55,7 +55,7 @@ func failure(ctx context.Context, program string, err error, stderr string) erro
 	case errors.Is(err, exec.ErrNotFound):
 		return driver.Errorf(driver.KindInternal,
 			"%s is not installed on this host (Debian: qemu-utils, e2fsprogs, util-linux, lvm2, xfsprogs, "+
-				"dosfstools, ntfs-3g, open-iscsi, multipath-tools, ceph-common)", program)
+				"dosfstools, ntfs-3g, open-iscsi, multipath-tools, nvme-cli, ceph-common)", program)
 	case strings.Contains(stderr, "No space left on device"):
 		return fmt.Errorf("%s: %w", program, syscall.ENOSPC)
 	}

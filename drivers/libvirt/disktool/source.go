@@ -21,7 +21,7 @@ import (
 type Source struct {
 	Name   string
 	Disk   *domain.Disk
-	Volume *driver.Volume // an iSCSI volume with Paths must be given as its block device
+	Volume *driver.Volume // one with a domain.UnitPath must be given as its block device
 }
 
 // program is a run of one of QEMU's programs that opens sources with the driver's rights.

@@ -45,8 +45,13 @@ func (b *builder) buildContainer() (*libvirtxml.Domain, error) {
 			// cloud-init looks for the metadata service only with this variable.
 			InitEnv: []libvirtxml.DomainOSInitEnv{{Name: "product_name", Value: "OpenStack Nova"}}},
 		IDMap: &libvirtxml.DomainIDMap{UIDs: ids, GIDs: ids},
-		// Without it a container that has no element interface would share the host's network.
-		Features:   &libvirtxml.DomainFeatureList{PrivNet: &libvirtxml.DomainFeature{}},
+		Features: &libvirtxml.DomainFeatureList{
+			// Without it a container that has no element interface would share the host's network.
+			PrivNet: &libvirtxml.DomainFeature{},
+			// With this capability systemd tries to mount debugfs and the like, which a user namespace may not.
+			Capabilities: &libvirtxml.DomainFeatureCapabilities{Policy: "default",
+				SysRawIO: &libvirtxml.DomainFeatureCapability{State: "off"}},
+		},
 		OnPoweroff: "destroy", OnReboot: "restart", OnCrash: "destroy",
 		Metadata: &libvirtxml.DomainMetadata{XML: b.Metadata},
 		Devices: &libvirtxml.DomainDeviceList{

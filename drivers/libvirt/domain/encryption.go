@@ -19,6 +19,11 @@ func Encrypted(spec *driver.InstanceSpec) bool {
 // DiskSecret returns Disk.Secret for the encrypted disks of an instance.
 func DiskSecret(instanceID string) string { return secretUUID(instanceID, ownSecrets, secretLUKS) }
 
+// EncryptedFile returns a qcow2 file with LUKS that only qemu-img opens, so libvirt has no secret for it.
+func EncryptedFile(path string, key []byte) *Disk {
+	return &Disk{Path: path, Format: "qcow2", Secret: "none", Key: key}
+}
+
 // KeyPrefix begins the usage ids of the secrets that have the key of an instance.
 func KeyPrefix(instanceID string) string { return SecretPrefix(instanceID, ownSecrets) }
 

@@ -24,19 +24,25 @@ const reconnectSince = 9_002_000
 
 const volumePrefix = AliasPrefix + "volume-"
 
-// UnitDir has the devices of the iSCSI volumes to which the host has logged in.
+// UnitDir has the devices of the volumes that the host itself has connected.
 const UnitDir = "/dev/kilonova"
 
-// UnitPath returns the device of an iSCSI volume with Paths, and "" for any other volume. The source of a
-// migration must know it beforehand, and it must differ between the two sides of a swap. Its name begins
-// with the id of the instance and "_".
+// UnitPath returns the device of an NVMe volume or an iSCSI volume with Paths, and "" for any other volume.
+// The source of a migration must know it beforehand, and it must differ between the two sides of a swap.
+// Its name begins with the id of the instance and "_".
 func UnitPath(instanceID string, v *driver.Volume) string {
-	if v.ISCSI == nil || len(v.ISCSI.Paths) == 0 {
-		return ""
-	}
 	var paths []string
-	for _, p := range v.ISCSI.Paths {
-		paths = append(paths, fmt.Sprint(p.Portal, " ", p.IQN, " ", p.LUN))
+	if v.ISCSI != nil {
+		for _, p := range v.ISCSI.Paths {
+			paths = append(paths, fmt.Sprint(p.Portal, " ", p.IQN, " ", p.LUN))
+		}
+	} else if n := v.NVMe; n != nil {
+		for _, portal := range n.Portals {
+			paths = append(paths, fmt.Sprint(portal, " ", n.NQN, " ", n.UUID, " ", n.NGUID, " ", n.NSID))
+		}
+	}
+	if paths == nil {
+		return ""
 	}
 	slices.Sort(paths)
 	sum := sha256.Sum256([]byte(strings.Join(paths, "\n")))

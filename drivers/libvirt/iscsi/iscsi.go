@@ -5,7 +5,6 @@ package iscsi
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,40 +12,19 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/unit"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// Initiator connects and disconnects units. Each use of a unit has a link to its multipath device and a
-// record of its paths, both with the name of the use. Several uses may share a unit, and several units
-// a session.
+// Initiator connects and disconnects units. The link of a use leads to a multipath device. Several units
+// may share a session.
 type Initiator struct {
-	Links   string // directory below /dev, which a reboot empties
-	Records string // directory that outlasts a reboot
-	Root    string // the directory /
-	Run     func(ctx context.Context, program string, args ...string) ([]byte, error)
-	// Wait is how long the kernel and multipathd may take to show a change.
-	Wait time.Duration
-
-	busy chan struct{} // holds a token during each change, because uses share sessions
+	*unit.Ledger[driver.ISCSIPath]
 }
 
-// New returns an Initiator with the settings of i.
-func New(i Initiator) *Initiator {
-	i.busy = make(chan struct{}, 1)
-	return &i
-}
-
-func (i *Initiator) lock(ctx context.Context) (unlock func(), err error) {
-	select {
-	case i.busy <- struct{}{}:
-		return func() { <-i.busy }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
+// New returns an Initiator.
+func New(h unit.Host) *Initiator { return &Initiator{unit.NewLedger[driver.ISCSIPath](h)} }
 
 // Name returns the name with which the host logs in.
 func (i *Initiator) Name() (string, error) {
@@ -69,66 +47,25 @@ func (i *Initiator) Check(ctx context.Context) error {
 	return err
 }
 
-// Uses returns the names of the uses that begin with a prefix, also of those that are half connected.
-func (i *Initiator) Uses(prefix string) (names []string) {
-	entries, _ := os.ReadDir(i.Records) // missing until the first use
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), prefix) && !strings.HasPrefix(e.Name(), ".") {
-			names = append(names, e.Name())
-		}
-	}
-	return names
-}
-
-func (i *Initiator) paths(use string) (paths []driver.ISCSIPath, err error) {
-	raw, err := os.ReadFile(filepath.Join(i.Records, use))
-	if err == nil {
-		err = json.Unmarshal(raw, &paths)
-	}
-	return paths, err
-}
-
-// othersPaths returns the paths of all uses but one.
-func (i *Initiator) othersPaths(use string) (all []driver.ISCSIPath, err error) {
-	for _, other := range i.Uses("") {
-		if other != use {
-			paths, err := i.paths(other)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, paths...)
-		}
-	}
-	return all, nil
-}
-
-func (i *Initiator) record(use string, paths []driver.ISCSIPath) error {
-	raw, _ := json.Marshal(paths) // of strings and numbers
-	if err := errors.Join(os.MkdirAll(i.Records, 0o700), os.MkdirAll(i.Links, 0o755)); err != nil {
-		return err
-	}
-	return atomicfile.Write(filepath.Join(i.Records, use), raw, 0o600)
-}
-
 // Connect makes the link of a use, unless it exists. One path is enough: lost says why the others
 // do not work.
-func (i *Initiator) Connect(ctx context.Context, use string, v *driver.ISCSIVolume) (lost []error, err error) {
-	unlock, err := i.lock(ctx)
+func (i *Initiator) Connect(ctx context.Context, use string, volume *driver.Volume) (lost []error, err error) {
+	v := volume.ISCSI
+	unlock, err := i.Lock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	link := filepath.Join(i.Links, use)
-	if _, err := os.Lstat(link); err == nil {
+	if _, err := i.Device(use); err == nil {
 		return nil, nil
 	}
-	others, err := i.othersPaths(use)
+	others, err := i.OthersPaths(use)
 	if err == nil {
 		// The target may have given the number of a unit that was never disconnected to another volume.
 		err = i.removeDevices(ctx, without(v.Paths, others))
 	}
 	if err == nil {
-		err = i.record(use, v.Paths)
+		err = i.Record(use, v.Paths)
 	}
 	if err != nil {
 		return nil, err
@@ -148,26 +85,25 @@ func (i *Initiator) Connect(ctx context.Context, use string, v *driver.ISCSIVolu
 	if err != nil {
 		return nil, err
 	}
-	return lost, os.Symlink(filepath.Join("/dev", device), link)
+	return lost, i.Link(use, device)
 }
 
 // Disconnect ends a use. Unless others share them, it flushes and removes the devices, and logs out.
 func (i *Initiator) Disconnect(ctx context.Context, use string) error {
-	unlock, err := i.lock(ctx)
+	unlock, err := i.Lock(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	paths, err := i.paths(use)
+	paths, err := i.Paths(use)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	others, otherErr := i.othersPaths(use)
+	others, otherErr := i.OthersPaths(use)
 	if err := cmp.Or(err, otherErr); err != nil {
 		return err
 	}
-	// The link goes first, because another unit may get the number of its device.
-	if err := os.Remove(filepath.Join(i.Links, use)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := i.Unlink(use); err != nil {
 		return err
 	}
 	if err := i.removeDevices(ctx, without(paths, others)); err != nil {
@@ -182,37 +118,11 @@ func (i *Initiator) Disconnect(ctx context.Context, use string) error {
 			return err
 		}
 	}
-	return os.Remove(filepath.Join(i.Records, use))
+	return i.Forget(use)
 }
 
 func without(paths, others []driver.ISCSIPath) []driver.ISCSIPath {
 	return slices.DeleteFunc(slices.Clone(paths), func(p driver.ISCSIPath) bool { return slices.Contains(others, p) })
-}
-
-// await calls try until it succeeds or Wait has passed, and returns its last error.
-func (i *Initiator) await(ctx context.Context, try func() error) error {
-	for deadline := time.Now().Add(i.Wait); ; {
-		err := try()
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-		select {
-		case <-time.After(300 * time.Millisecond):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// read returns an attribute in sysfs, or "".
-func read(path ...string) string {
-	text, _ := os.ReadFile(filepath.Join(path...))
-	return strings.TrimSpace(string(text))
-}
-
-// write sets an attribute in sysfs.
-func write(value string, path ...string) error {
-	return os.WriteFile(filepath.Join(path...), []byte(value), 0o200)
 }
 
 // first returns the last element of the first path that matches a pattern, or "".

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/unit"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -50,15 +51,15 @@ func TestUsesShareAUnitWithOnePath(t *testing.T) {
 		changes = append(changes, args[len(args)-1])
 		return nil, nil
 	}
-	i := New(Initiator{Links: root + "/links", Records: root + "/records", Root: root, Run: run})
+	i := New(unit.Host{Links: root + "/links", Records: root + "/records", Root: root, Run: run})
 	v := &driver.ISCSIVolume{Paths: []driver.ISCSIPath{{Portal: "b:3260", IQN: "iqn.x", LUN: 1}}}
-	_, err := i.Connect(ctx, "dead", v)
+	_, err := i.Connect(ctx, "dead", &driver.Volume{ISCSI: v})
 	require.ErrorContains(t, err, "portal b:3260: no route")
 	require.NoError(t, i.Disconnect(ctx, "dead"))
 
 	changes, v.Paths = nil, append(v.Paths, driver.ISCSIPath{Portal: "a:3260", IQN: "iqn.x", LUN: 1})
 	for _, use := range []string{"one", "two"} {
-		lost, err := i.Connect(ctx, use, v)
+		lost, err := i.Connect(ctx, use, &driver.Volume{ISCSI: v})
 		require.NoError(t, err)
 		require.Len(t, lost, 1)
 		target, _ := os.Readlink(filepath.Join(i.Links, use))
@@ -66,11 +67,11 @@ func TestUsesShareAUnitWithOnePath(t *testing.T) {
 	}
 	require.NoError(t, i.Disconnect(ctx, "one"))
 	require.Equal(t, []string{"--login", "sda"}, changes)
-	require.Empty(t, read(root, "sys/block/sda/device/delete"))
+	require.Empty(t, unit.Read(root, "sys/block/sda/device/delete"))
 	for range 2 {
 		require.NoError(t, i.Disconnect(ctx, "two"))
 	}
 	require.Equal(t, []string{"--login", "sda", "mpatha", "--logout", "--logout"}, changes)
-	require.Equal(t, "1", read(root, "sys/block/sda/device/delete"))
+	require.Equal(t, "1", unit.Read(root, "sys/block/sda/device/delete"))
 	require.Empty(t, i.Uses(""))
 }

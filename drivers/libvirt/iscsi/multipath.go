@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/unit"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -17,7 +16,7 @@ func (i *Initiator) block(name string) string { return filepath.Join(i.Root, "sy
 
 // holder returns the multipath device of a SCSI disk, such as dm-0, or "".
 func (i *Initiator) holder(disk string) string {
-	if name := first(i.block(disk), "holders", "*"); strings.HasPrefix(read(i.block(name), "dm/uuid"), "mpath-") {
+	if name := first(i.block(disk), "holders", "*"); strings.HasPrefix(unit.Read(i.block(name), "dm/uuid"), "mpath-") {
 		return name
 	}
 	return ""
@@ -26,7 +25,7 @@ func (i *Initiator) holder(disk string) string {
 // join has multipathd make one device of SCSI disks, whatever its find_multipaths says, and returns it.
 func (i *Initiator) join(ctx context.Context, disks []string) (device string, err error) {
 	for _, disk := range disks {
-		if err := i.await(ctx, func() error { // both programs fail until udev has seen the disk
+		if err := i.Await(ctx, func() error { // both programs fail until udev has seen the disk
 			if i.holder(disk) != "" {
 				return nil
 			}
@@ -59,13 +58,13 @@ func (i *Initiator) removeDevices(ctx context.Context, paths []driver.ISCSIPath)
 		}
 	}
 	for _, disk := range disks {
-		if err := i.await(ctx, func() error { // udev opens the device for a moment when QEMU has closed it
+		if err := i.Await(ctx, func() error { // udev opens the device for a moment when QEMU has closed it
 			device := i.holder(disk)
 			if device == "" {
 				return nil
 			}
-			id := strings.TrimPrefix(read(i.block(device), "dm/uuid"), "mpath-")
-			_, err := i.Run(ctx, "multipath", "-f", read(i.block(device), "dm/name"))
+			id := strings.TrimPrefix(unit.Read(i.block(device), "dm/uuid"), "mpath-")
+			_, err := i.Run(ctx, "multipath", "-f", unit.Read(i.block(device), "dm/name"))
 			if err == nil {
 				_, _ = i.Run(ctx, "multipath", "-w", id) // it only keeps multipathd's list short
 			}
@@ -75,7 +74,7 @@ func (i *Initiator) removeDevices(ctx context.Context, paths []driver.ISCSIPath)
 		}
 	}
 	for _, disk := range disks { // the kernel has the target write its cache
-		if err := write("1", i.block(disk), "device/delete"); err != nil {
+		if err := unit.Write("1", i.block(disk), "device/delete"); err != nil {
 			return err
 		}
 	}
@@ -84,28 +83,24 @@ func (i *Initiator) removeDevices(ctx context.Context, paths []driver.ISCSIPath)
 
 // Grow returns when the device of a use has at least size bytes. Every path must work.
 func (i *Initiator) Grow(ctx context.Context, use string, size int64) error {
-	target, err := os.Readlink(filepath.Join(i.Links, use))
+	name, err := i.Device(use)
 	if err != nil {
 		return err
 	}
-	device := i.block(filepath.Base(target))
-	bytes := func(dir string) int64 {
-		sectors, _ := strconv.ParseInt(read(dir, "size"), 10, 64)
-		return sectors * 512
-	}
-	return i.await(ctx, func() error {
-		if bytes(device) >= size {
+	device := i.block(name)
+	return i.Await(ctx, func() error {
+		if unit.Bytes(device) >= size {
 			return nil
 		}
 		disks, _ := filepath.Glob(filepath.Join(device, "slaves", "*")) // the pattern is valid
 		for _, disk := range disks {
-			if err := write("1", disk, "device/rescan"); err != nil || bytes(disk) < size {
-				return errors.Join(fmt.Errorf("the path %s has %d bytes, not %d", filepath.Base(disk), bytes(disk),
-					size), err)
+			if err := unit.Write("1", disk, "device/rescan"); err != nil || unit.Bytes(disk) < size {
+				return errors.Join(fmt.Errorf("the path %s has %d bytes, not %d", filepath.Base(disk),
+					unit.Bytes(disk), size), err)
 			}
 		}
-		_, err := i.Run(ctx, "multipathd", "resize", "map", read(device, "dm/name"))
-		if bytes(device) < size {
+		_, err := i.Run(ctx, "multipathd", "resize", "map", unit.Read(device, "dm/name"))
+		if unit.Bytes(device) < size {
 			return errors.Join(errors.New("multipathd has not resized the device"), err)
 		}
 		return nil

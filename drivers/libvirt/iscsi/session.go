@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/unit"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -29,8 +30,8 @@ func (i *Initiator) session(p driver.ISCSIPath) string {
 	for _, s := range sessions {
 		connection := filepath.Join(i.Root, "sys/class/iscsi_connection",
 			strings.Replace(filepath.Base(s), "session", "connection", 1)+":0")
-		address := read(connection, "persistent_address")
-		if read(s, "targetname") == p.IQN && read(connection, "persistent_port") == port &&
+		address := unit.Read(connection, "persistent_address")
+		if unit.Read(s, "targetname") == p.IQN && unit.Read(connection, "persistent_port") == port &&
 			(address == host || net.ParseIP(host) != nil && net.ParseIP(host).Equal(net.ParseIP(address))) {
 			dir, _ := filepath.EvalSymlinks(filepath.Join(s, "device"))
 			return dir
@@ -54,12 +55,12 @@ func (i *Initiator) addPath(ctx context.Context, p driver.ISCSIPath, v *driver.I
 			return "", err
 		}
 	}
-	err = i.await(ctx, func() error {
+	err = i.Await(ctx, func() error {
 		s := i.session(p)
 		if s == "" {
 			return errors.New("the kernel has no session after the login")
 		}
-		if err := write(fmt.Sprint("- - ", p.LUN), i.Root, "sys/class/scsi_host", filepath.Base(filepath.Dir(s)),
+		if err := unit.Write(fmt.Sprint("- - ", p.LUN), i.Root, "sys/class/scsi_host", filepath.Base(filepath.Dir(s)),
 			"scan"); err != nil {
 			return err
 		}

@@ -56,6 +56,9 @@ type Image struct {
 	UpdatedAt structs.Time `codec:"updated"`
 	// the rbd:// URLs of an external image
 	RBDLocations []string `codec:"rbd,omitempty" since:"15,drop"`
+	// Encrypted says that a host has written the data from an encrypted root disk, with the key that Key returns.
+	// It is no property, so that users cannot change it.
+	Encrypted bool `codec:"enc,omitempty" since:"18"`
 }
 
 // HasData reports whether the image's bytes are stored.
@@ -181,8 +184,11 @@ func GetImageUsage(r state.Reader, p structs.ProjectID) ImageUsage {
 // PutImage writes an image.
 func PutImage(t *state.Txn, v *Image) { imageTable.Put(t, v) }
 
-// DeleteImage removes an image and returns it, or nil.
+// DeleteImage removes an image with its key, and returns it, or nil.
 func DeleteImage(t *state.Txn, id structs.ImageID) *Image {
+	if Key(t, id) != nil {
+		keyTable.Delete(t, string(id))
+	}
 	return imageTable.Delete(t, string(id))
 }
 

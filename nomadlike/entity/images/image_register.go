@@ -6,8 +6,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// ImageRegisterRequest makes an image that is active at once. It shares the data of the image Source, which
-// must be active, or has no data if Source is "".
+// ImageRegisterRequest makes an image that is active at once. It shares the data and key of the image Source,
+// which must be active, or has no data if Source is "".
 type ImageRegisterRequest struct {
 	ImageCreateRequest
 	Source structs.ImageID `codec:"src,omitempty"`
@@ -31,7 +31,7 @@ var ImageRegister = fsm.RegisterOnce(528, "image-register",
 		err := WithinImageLimits(i.ProjectID, GetImageUsage(tx, i.ProjectID), r.Limits,
 			map[string]int64{ImageCountTotal: 1, ImageSizeTotal: i.Size >> 20})
 		if err == nil {
-			PutImage(tx, i)
+			PutImageWithKey(tx, i, Key(tx, r.Source))
 		}
 		return fsm.None{}, err
 	}).Since(fsm.FormatAWS)

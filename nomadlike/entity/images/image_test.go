@@ -139,3 +139,19 @@ func TestImageFinishLeavesDeactivated(t *testing.T) {
 	_, err = images.ImageFinish.Propose(ctx, w, &images.ImageFinishRequest{ID: "i", SHA512: "other"})
 	require.True(t, structs.IsKind(err, structs.KindConflict))
 }
+
+// EC2's CopyImage shares the data of its source.
+func TestCopyOfAnEncryptedImageOutlivesItsSource(t *testing.T) {
+	t.Parallel()
+	w := fsmtest.New()
+	w.Write(func(tx *state.Txn) {
+		images.PutImageWithKey(tx, &images.Image{ID: "source", Status: images.ImageActive}, []byte("key"))
+	})
+	require.NoError(t, fsmtest.Propose(w, images.ImageRegister, &images.ImageRegisterRequest{Source: "source",
+		ImageCreateRequest: images.ImageCreateRequest{Image: images.Image{ID: "copy"}}}))
+	require.NoError(t, fsmtest.Propose(w, images.ImageDelete, &images.ImageDeleteRequest{ID: "source"}))
+	r := w.Store.Snapshot()
+	require.Nil(t, images.Key(r, "source"))
+	require.Equal(t, "key", string(images.Key(r, "copy")))
+	require.True(t, images.GetImage(r, "copy").Encrypted)
+}

@@ -80,6 +80,8 @@ type Work struct {
 	SharedCPUs map[int]string `codec:"cpus,omitempty"`
 	// Key is that of the instance's local disks and TPM, or nil. Never store or log it.
 	Key []byte `codec:"key,omitempty"`
+	// ImageKey is that of the encrypted image which the operation writes or boots, or nil. Never store or log it.
+	ImageKey []byte `codec:"ik,omitempty"`
 	// UserName and ProjectName are those of the instance's owner, or "" if the state lacks them.
 	UserName    string `codec:"un,omitempty"`
 	ProjectName string `codec:"pn,omitempty"`

@@ -331,6 +331,8 @@ type OperationCreateRequest struct {
 	IfIndex uint64 `codec:"ifx,omitempty" since:"2,drop"`
 	// Slot is that of the instance. If it has changed, the error is one of structs.IsChanged.
 	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
+	// ImageKey is a random key for Image, which an instance with an encrypted root disk needs.
+	ImageKey []byte `codec:"ik,omitempty" since:"18"`
 }
 
 // OperationExternalAttachRequest begins the attachment of a port of an external Network service.

@@ -6,13 +6,14 @@ type ConnectionInfo struct {
 	ISCSI    *ISCSIInfo `codec:"iscsi,omitempty"`
 	SMB      *SMBInfo   `codec:"smb,omitempty"`
 	NFS      *NFSInfo   `codec:"nfs,omitempty"`
+	NVMe     *NVMeInfo  `codec:"nvme,omitempty"`
 	ReadOnly bool       `codec:"ro,omitempty"`
 	Limits   Limits     `codec:"l"`
 }
 
 // Made reports whether the connection exists. If not, the host must ask again.
 func (c *ConnectionInfo) Made() bool {
-	return c.RBD != nil || c.ISCSI != nil || c.SMB != nil || c.NFS != nil
+	return c.RBD != nil || c.ISCSI != nil || c.SMB != nil || c.NFS != nil || c.NVMe != nil
 }
 
 // RBDInfo names an image in a Ceph cluster. The host has the key.
@@ -42,6 +43,17 @@ type ISCSIPath struct {
 	LUN    int    `codec:"l"`
 }
 
+// NVMeInfo names a namespace of an NVMe subsystem that is reached over TCP.
+type NVMeInfo struct {
+	Portals []string `codec:"p"` // IP address:port
+	NQN     string   `codec:"q"`
+	HostNQN string   `codec:"h,omitempty"` // "" for the host's own
+	// One of these identifies the namespace.
+	UUID  string `codec:"u,omitempty"`
+	NGUID string `codec:"g,omitempty"`
+	NSID  uint32 `codec:"n,omitempty"`
+}
+
 // NFSInfo names a disk file on an NFS server.
 type NFSInfo struct {
 	Server string `codec:"s"`
@@ -63,4 +75,8 @@ const (
 	AttributeOSType    = "connector_os_type"
 	AttributePlatform  = "connector_platform"
 	AttributeMultipath = "connector_multipath" // "true", or absent
+	// AttributeNQN is the host's name in NVMe. Only a host that has it can read ConnectionInfo.NVMe.
+	AttributeNQN           = "connector_nqn"
+	AttributeNVMeHostID    = "connector_nvme_hostid"
+	AttributeNVMeMultipath = "connector_nvme_native_multipath" // "true" or "false"
 )

@@ -155,6 +155,10 @@ func imageSource(r state.Reader, id structs.ImageID) (source, error) {
 	if img.SHA512 == "" {
 		return source{}, Invalid("input received", "Image %s has no data.", id)
 	}
+	if img.Encrypted {
+		return source{}, Invalid("input received", "Image %s is encrypted, and can be written only to the local "+
+			"disk of an instance.", id)
+	}
 	const gib = 1 << 30
 	size := max(img.MinDiskGiB, (max(img.Size, img.VirtualSize)+gib-1)/gib)
 	metadata := map[string]string{}

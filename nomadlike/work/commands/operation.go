@@ -120,7 +120,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 			r.ImageLimits, images.Made); err != nil && !r.Image.External {
 			return "", err
 		}
-		images.PutImage(tx, r.Image)
+		images.PutImageWithKey(tx, r.Image, r.ImageKey)
 	}
 	postponedTable.Delete(tx, string(ins.ID))
 	return begin(tx, ins, r.Operation, r.Now)

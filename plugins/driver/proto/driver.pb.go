@@ -2038,6 +2038,7 @@ type Image struct {
 	VirtualSize   int64                  `protobuf:"varint,5,opt,name=virtual_size,json=virtualSize,proto3" json:"virtual_size,omitempty"`
 	Properties    map[string]string      `protobuf:"bytes,6,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	DiskFormat    string                 `protobuf:"bytes,7,opt,name=disk_format,json=diskFormat,proto3" json:"disk_format,omitempty"`
+	Key           []byte                 `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2119,6 +2120,13 @@ func (x *Image) GetDiskFormat() string {
 		return x.DiskFormat
 	}
 	return ""
+}
+
+func (x *Image) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 type Interface struct {
@@ -2750,6 +2758,7 @@ type Volume struct {
 	//	*Volume_Iscsi
 	//	*Volume_Smb
 	//	*Volume_Nfs
+	//	*Volume_Nvme
 	Kind          isVolume_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2939,6 +2948,15 @@ func (x *Volume) GetNfs() *NFSVolume {
 	return nil
 }
 
+func (x *Volume) GetNvme() *NVMeVolume {
+	if x != nil {
+		if x, ok := x.Kind.(*Volume_Nvme); ok {
+			return x.Nvme
+		}
+	}
+	return nil
+}
+
 type isVolume_Kind interface {
 	isVolume_Kind()
 }
@@ -2971,6 +2989,10 @@ type Volume_Nfs struct {
 	Nfs *NFSVolume `protobuf:"bytes,20,opt,name=nfs,proto3,oneof"`
 }
 
+type Volume_Nvme struct {
+	Nvme *NVMeVolume `protobuf:"bytes,22,opt,name=nvme,proto3,oneof"`
+}
+
 func (*Volume_File) isVolume_Kind() {}
 
 func (*Volume_Block) isVolume_Kind() {}
@@ -2984,6 +3006,8 @@ func (*Volume_Iscsi) isVolume_Kind() {}
 func (*Volume_Smb) isVolume_Kind() {}
 
 func (*Volume_Nfs) isVolume_Kind() {}
+
+func (*Volume_Nvme) isVolume_Kind() {}
 
 type VolumeLimits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3505,6 +3529,90 @@ func (x *ISCSIPath) GetLun() int64 {
 	return 0
 }
 
+type NVMeVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Portals       []string               `protobuf:"bytes,1,rep,name=portals,proto3" json:"portals,omitempty"`
+	Nqn           string                 `protobuf:"bytes,2,opt,name=nqn,proto3" json:"nqn,omitempty"`
+	HostNqn       string                 `protobuf:"bytes,3,opt,name=host_nqn,json=hostNqn,proto3" json:"host_nqn,omitempty"`
+	Uuid          string                 `protobuf:"bytes,4,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Nguid         string                 `protobuf:"bytes,5,opt,name=nguid,proto3" json:"nguid,omitempty"`
+	Nsid          uint32                 `protobuf:"varint,6,opt,name=nsid,proto3" json:"nsid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NVMeVolume) Reset() {
+	*x = NVMeVolume{}
+	mi := &file_proto_driver_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NVMeVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NVMeVolume) ProtoMessage() {}
+
+func (x *NVMeVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NVMeVolume.ProtoReflect.Descriptor instead.
+func (*NVMeVolume) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *NVMeVolume) GetPortals() []string {
+	if x != nil {
+		return x.Portals
+	}
+	return nil
+}
+
+func (x *NVMeVolume) GetNqn() string {
+	if x != nil {
+		return x.Nqn
+	}
+	return ""
+}
+
+func (x *NVMeVolume) GetHostNqn() string {
+	if x != nil {
+		return x.HostNqn
+	}
+	return ""
+}
+
+func (x *NVMeVolume) GetUuid() string {
+	if x != nil {
+		return x.Uuid
+	}
+	return ""
+}
+
+func (x *NVMeVolume) GetNguid() string {
+	if x != nil {
+		return x.Nguid
+	}
+	return ""
+}
+
+func (x *NVMeVolume) GetNsid() uint32 {
+	if x != nil {
+		return x.Nsid
+	}
+	return 0
+}
+
 type NFSVolume struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -3516,7 +3624,7 @@ type NFSVolume struct {
 
 func (x *NFSVolume) Reset() {
 	*x = NFSVolume{}
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +3636,7 @@ func (x *NFSVolume) String() string {
 func (*NFSVolume) ProtoMessage() {}
 
 func (x *NFSVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[44]
+	mi := &file_proto_driver_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +3649,7 @@ func (x *NFSVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NFSVolume.ProtoReflect.Descriptor instead.
 func (*NFSVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{44}
+	return file_proto_driver_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NFSVolume) GetServer() string {
@@ -3578,7 +3686,7 @@ type SMBVolume struct {
 
 func (x *SMBVolume) Reset() {
 	*x = SMBVolume{}
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3590,7 +3698,7 @@ func (x *SMBVolume) String() string {
 func (*SMBVolume) ProtoMessage() {}
 
 func (x *SMBVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[45]
+	mi := &file_proto_driver_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3603,7 +3711,7 @@ func (x *SMBVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SMBVolume.ProtoReflect.Descriptor instead.
 func (*SMBVolume) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{45}
+	return file_proto_driver_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SMBVolume) GetShare() string {
@@ -3653,7 +3761,7 @@ type AttachedDevice struct {
 
 func (x *AttachedDevice) Reset() {
 	*x = AttachedDevice{}
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3773,7 @@ func (x *AttachedDevice) String() string {
 func (*AttachedDevice) ProtoMessage() {}
 
 func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[46]
+	mi := &file_proto_driver_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3786,7 @@ func (x *AttachedDevice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedDevice.ProtoReflect.Descriptor instead.
 func (*AttachedDevice) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{46}
+	return file_proto_driver_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AttachedDevice) GetId() string {
@@ -3729,7 +3837,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3849,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[47]
+	mi := &file_proto_driver_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3862,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{47}
+	return file_proto_driver_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *InstanceStatus) GetInstanceId() string {
@@ -3850,7 +3958,7 @@ type InstanceList struct {
 
 func (x *InstanceList) Reset() {
 	*x = InstanceList{}
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +3970,7 @@ func (x *InstanceList) String() string {
 func (*InstanceList) ProtoMessage() {}
 
 func (x *InstanceList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[48]
+	mi := &file_proto_driver_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +3983,7 @@ func (x *InstanceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceList.ProtoReflect.Descriptor instead.
 func (*InstanceList) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{48}
+	return file_proto_driver_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *InstanceList) GetInstances() []*InstanceStatus {
@@ -3895,7 +4003,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +4015,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[49]
+	mi := &file_proto_driver_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4028,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{49}
+	return file_proto_driver_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DestroyRequest) GetRef() *InstanceRef {
@@ -3947,7 +4055,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3959,7 +4067,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[50]
+	mi := &file_proto_driver_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3972,7 +4080,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{50}
+	return file_proto_driver_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StopRequest) GetRef() *InstanceRef {
@@ -4000,7 +4108,7 @@ type RebootRequest struct {
 
 func (x *RebootRequest) Reset() {
 	*x = RebootRequest{}
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4012,7 +4120,7 @@ func (x *RebootRequest) String() string {
 func (*RebootRequest) ProtoMessage() {}
 
 func (x *RebootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[51]
+	mi := &file_proto_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4025,7 +4133,7 @@ func (x *RebootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootRequest.ProtoReflect.Descriptor instead.
 func (*RebootRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{51}
+	return file_proto_driver_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RebootRequest) GetRef() *InstanceRef {
@@ -4060,7 +4168,7 @@ type PasswordRequest struct {
 
 func (x *PasswordRequest) Reset() {
 	*x = PasswordRequest{}
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4180,7 @@ func (x *PasswordRequest) String() string {
 func (*PasswordRequest) ProtoMessage() {}
 
 func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[52]
+	mi := &file_proto_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4193,7 @@ func (x *PasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasswordRequest.ProtoReflect.Descriptor instead.
 func (*PasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{52}
+	return file_proto_driver_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PasswordRequest) GetRef() *InstanceRef {
@@ -4119,7 +4227,7 @@ type VolumeRequest struct {
 
 func (x *VolumeRequest) Reset() {
 	*x = VolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4131,7 +4239,7 @@ func (x *VolumeRequest) String() string {
 func (*VolumeRequest) ProtoMessage() {}
 
 func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[53]
+	mi := &file_proto_driver_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4144,7 +4252,7 @@ func (x *VolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeRequest.ProtoReflect.Descriptor instead.
 func (*VolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{53}
+	return file_proto_driver_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *VolumeRequest) GetRef() *InstanceRef {
@@ -4172,7 +4280,7 @@ type SwapVolumeRequest struct {
 
 func (x *SwapVolumeRequest) Reset() {
 	*x = SwapVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4292,7 @@ func (x *SwapVolumeRequest) String() string {
 func (*SwapVolumeRequest) ProtoMessage() {}
 
 func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[54]
+	mi := &file_proto_driver_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4305,7 @@ func (x *SwapVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapVolumeRequest.ProtoReflect.Descriptor instead.
 func (*SwapVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{54}
+	return file_proto_driver_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SwapVolumeRequest) GetRef() *InstanceRef {
@@ -4232,7 +4340,7 @@ type ExtendVolumeRequest struct {
 
 func (x *ExtendVolumeRequest) Reset() {
 	*x = ExtendVolumeRequest{}
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4244,7 +4352,7 @@ func (x *ExtendVolumeRequest) String() string {
 func (*ExtendVolumeRequest) ProtoMessage() {}
 
 func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[55]
+	mi := &file_proto_driver_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4257,7 +4365,7 @@ func (x *ExtendVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendVolumeRequest.ProtoReflect.Descriptor instead.
 func (*ExtendVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{55}
+	return file_proto_driver_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ExtendVolumeRequest) GetRef() *InstanceRef {
@@ -4287,13 +4395,14 @@ type SnapshotRequest struct {
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
 	Quiesce       bool                   `protobuf:"varint,4,opt,name=quiesce,proto3" json:"quiesce,omitempty"`
+	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4305,7 +4414,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[56]
+	mi := &file_proto_driver_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4318,7 +4427,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{56}
+	return file_proto_driver_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotRequest) GetRef() *InstanceRef {
@@ -4349,6 +4458,13 @@ func (x *SnapshotRequest) GetQuiesce() bool {
 	return false
 }
 
+func (x *SnapshotRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 type VolumeSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ref           *InstanceRef           `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
@@ -4362,7 +4478,7 @@ type VolumeSnapshotRequest struct {
 
 func (x *VolumeSnapshotRequest) Reset() {
 	*x = VolumeSnapshotRequest{}
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4374,7 +4490,7 @@ func (x *VolumeSnapshotRequest) String() string {
 func (*VolumeSnapshotRequest) ProtoMessage() {}
 
 func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[57]
+	mi := &file_proto_driver_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4387,7 +4503,7 @@ func (x *VolumeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*VolumeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{57}
+	return file_proto_driver_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *VolumeSnapshotRequest) GetRef() *InstanceRef {
@@ -4438,7 +4554,7 @@ type VolumeConnectorResponse struct {
 
 func (x *VolumeConnectorResponse) Reset() {
 	*x = VolumeConnectorResponse{}
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4566,7 @@ func (x *VolumeConnectorResponse) String() string {
 func (*VolumeConnectorResponse) ProtoMessage() {}
 
 func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[58]
+	mi := &file_proto_driver_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4579,7 @@ func (x *VolumeConnectorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeConnectorResponse.ProtoReflect.Descriptor instead.
 func (*VolumeConnectorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{58}
+	return file_proto_driver_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *VolumeConnectorResponse) GetIp() string {
@@ -4514,7 +4630,7 @@ type ShareRequest struct {
 
 func (x *ShareRequest) Reset() {
 	*x = ShareRequest{}
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4642,7 @@ func (x *ShareRequest) String() string {
 func (*ShareRequest) ProtoMessage() {}
 
 func (x *ShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[59]
+	mi := &file_proto_driver_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4655,7 @@ func (x *ShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareRequest.ProtoReflect.Descriptor instead.
 func (*ShareRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{59}
+	return file_proto_driver_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ShareRequest) GetRef() *InstanceRef {
@@ -4587,7 +4703,7 @@ type InterfaceRequest struct {
 
 func (x *InterfaceRequest) Reset() {
 	*x = InterfaceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4715,7 @@ func (x *InterfaceRequest) String() string {
 func (*InterfaceRequest) ProtoMessage() {}
 
 func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[60]
+	mi := &file_proto_driver_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4728,7 @@ func (x *InterfaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InterfaceRequest.ProtoReflect.Descriptor instead.
 func (*InterfaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{60}
+	return file_proto_driver_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *InterfaceRequest) GetRef() *InstanceRef {
@@ -4643,7 +4759,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4771,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[61]
+	mi := &file_proto_driver_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4784,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{61}
+	return file_proto_driver_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MigrateRequest) GetRef() *InstanceRef {
@@ -4724,7 +4840,7 @@ type MigrateCheck struct {
 
 func (x *MigrateCheck) Reset() {
 	*x = MigrateCheck{}
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4736,7 +4852,7 @@ func (x *MigrateCheck) String() string {
 func (*MigrateCheck) ProtoMessage() {}
 
 func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[62]
+	mi := &file_proto_driver_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4749,7 +4865,7 @@ func (x *MigrateCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateCheck.ProtoReflect.Descriptor instead.
 func (*MigrateCheck) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{62}
+	return file_proto_driver_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MigrateCheck) GetOk() bool {
@@ -4787,7 +4903,7 @@ type MigrateProgress struct {
 
 func (x *MigrateProgress) Reset() {
 	*x = MigrateProgress{}
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4915,7 @@ func (x *MigrateProgress) String() string {
 func (*MigrateProgress) ProtoMessage() {}
 
 func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[63]
+	mi := &file_proto_driver_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4928,7 @@ func (x *MigrateProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateProgress.ProtoReflect.Descriptor instead.
 func (*MigrateProgress) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{63}
+	return file_proto_driver_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MigrateProgress) GetDone() bool {
@@ -4868,7 +4984,7 @@ type DiskFile struct {
 
 func (x *DiskFile) Reset() {
 	*x = DiskFile{}
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +4996,7 @@ func (x *DiskFile) String() string {
 func (*DiskFile) ProtoMessage() {}
 
 func (x *DiskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[64]
+	mi := &file_proto_driver_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +5009,7 @@ func (x *DiskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFile.ProtoReflect.Descriptor instead.
 func (*DiskFile) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{64}
+	return file_proto_driver_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DiskFile) GetPath() string {
@@ -4926,7 +5042,7 @@ type DiskFiles struct {
 
 func (x *DiskFiles) Reset() {
 	*x = DiskFiles{}
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4938,7 +5054,7 @@ func (x *DiskFiles) String() string {
 func (*DiskFiles) ProtoMessage() {}
 
 func (x *DiskFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[65]
+	mi := &file_proto_driver_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4951,7 +5067,7 @@ func (x *DiskFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFiles.ProtoReflect.Descriptor instead.
 func (*DiskFiles) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{65}
+	return file_proto_driver_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DiskFiles) GetFiles() []*DiskFile {
@@ -4971,7 +5087,7 @@ type ConsoleOutputRequest struct {
 
 func (x *ConsoleOutputRequest) Reset() {
 	*x = ConsoleOutputRequest{}
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4983,7 +5099,7 @@ func (x *ConsoleOutputRequest) String() string {
 func (*ConsoleOutputRequest) ProtoMessage() {}
 
 func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[66]
+	mi := &file_proto_driver_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4996,7 +5112,7 @@ func (x *ConsoleOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{66}
+	return file_proto_driver_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ConsoleOutputRequest) GetInstanceId() string {
@@ -5022,7 +5138,7 @@ type ConsoleOutputResponse struct {
 
 func (x *ConsoleOutputResponse) Reset() {
 	*x = ConsoleOutputResponse{}
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5150,7 @@ func (x *ConsoleOutputResponse) String() string {
 func (*ConsoleOutputResponse) ProtoMessage() {}
 
 func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[67]
+	mi := &file_proto_driver_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5163,7 @@ func (x *ConsoleOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleOutputResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleOutputResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{67}
+	return file_proto_driver_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ConsoleOutputResponse) GetOutput() []byte {
@@ -5067,7 +5183,7 @@ type ConsoleEndpointRequest struct {
 
 func (x *ConsoleEndpointRequest) Reset() {
 	*x = ConsoleEndpointRequest{}
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5079,7 +5195,7 @@ func (x *ConsoleEndpointRequest) String() string {
 func (*ConsoleEndpointRequest) ProtoMessage() {}
 
 func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[68]
+	mi := &file_proto_driver_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5092,7 +5208,7 @@ func (x *ConsoleEndpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{68}
+	return file_proto_driver_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ConsoleEndpointRequest) GetInstanceId() string {
@@ -5125,7 +5241,7 @@ type ConsoleEndpointResponse struct {
 
 func (x *ConsoleEndpointResponse) Reset() {
 	*x = ConsoleEndpointResponse{}
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5137,7 +5253,7 @@ func (x *ConsoleEndpointResponse) String() string {
 func (*ConsoleEndpointResponse) ProtoMessage() {}
 
 func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[69]
+	mi := &file_proto_driver_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5150,7 +5266,7 @@ func (x *ConsoleEndpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleEndpointResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleEndpointResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{69}
+	return file_proto_driver_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ConsoleEndpointResponse) GetHost() string {
@@ -5224,7 +5340,7 @@ type DiagnosticsResponse struct {
 
 func (x *DiagnosticsResponse) Reset() {
 	*x = DiagnosticsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5236,7 +5352,7 @@ func (x *DiagnosticsResponse) String() string {
 func (*DiagnosticsResponse) ProtoMessage() {}
 
 func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[70]
+	mi := &file_proto_driver_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5249,7 +5365,7 @@ func (x *DiagnosticsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticsResponse.ProtoReflect.Descriptor instead.
 func (*DiagnosticsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{70}
+	return file_proto_driver_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DiagnosticsResponse) GetState() string {
@@ -5312,7 +5428,7 @@ type CPUTime struct {
 
 func (x *CPUTime) Reset() {
 	*x = CPUTime{}
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5324,7 +5440,7 @@ func (x *CPUTime) String() string {
 func (*CPUTime) ProtoMessage() {}
 
 func (x *CPUTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[71]
+	mi := &file_proto_driver_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5337,7 +5453,7 @@ func (x *CPUTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CPUTime.ProtoReflect.Descriptor instead.
 func (*CPUTime) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{71}
+	return file_proto_driver_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CPUTime) GetId() int64 {
@@ -5375,7 +5491,7 @@ type DiskStats struct {
 
 func (x *DiskStats) Reset() {
 	*x = DiskStats{}
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5387,7 +5503,7 @@ func (x *DiskStats) String() string {
 func (*DiskStats) ProtoMessage() {}
 
 func (x *DiskStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[72]
+	mi := &file_proto_driver_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5400,7 +5516,7 @@ func (x *DiskStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStats.ProtoReflect.Descriptor instead.
 func (*DiskStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{72}
+	return file_proto_driver_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DiskStats) GetDevice() string {
@@ -5464,7 +5580,7 @@ type NICStats struct {
 
 func (x *NICStats) Reset() {
 	*x = NICStats{}
-	mi := &file_proto_driver_proto_msgTypes[73]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5476,7 +5592,7 @@ func (x *NICStats) String() string {
 func (*NICStats) ProtoMessage() {}
 
 func (x *NICStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[73]
+	mi := &file_proto_driver_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5489,7 +5605,7 @@ func (x *NICStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NICStats.ProtoReflect.Descriptor instead.
 func (*NICStats) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{73}
+	return file_proto_driver_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *NICStats) GetMac() string {
@@ -5578,7 +5694,7 @@ type VolumeUsages struct {
 
 func (x *VolumeUsages) Reset() {
 	*x = VolumeUsages{}
-	mi := &file_proto_driver_proto_msgTypes[74]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5706,7 @@ func (x *VolumeUsages) String() string {
 func (*VolumeUsages) ProtoMessage() {}
 
 func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[74]
+	mi := &file_proto_driver_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5719,7 @@ func (x *VolumeUsages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsages.ProtoReflect.Descriptor instead.
 func (*VolumeUsages) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{74}
+	return file_proto_driver_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *VolumeUsages) GetVolumes() []*VolumeUsageEntry {
@@ -5627,7 +5743,7 @@ type VolumeUsageEntry struct {
 
 func (x *VolumeUsageEntry) Reset() {
 	*x = VolumeUsageEntry{}
-	mi := &file_proto_driver_proto_msgTypes[75]
+	mi := &file_proto_driver_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5755,7 @@ func (x *VolumeUsageEntry) String() string {
 func (*VolumeUsageEntry) ProtoMessage() {}
 
 func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[75]
+	mi := &file_proto_driver_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5768,7 @@ func (x *VolumeUsageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeUsageEntry.ProtoReflect.Descriptor instead.
 func (*VolumeUsageEntry) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{75}
+	return file_proto_driver_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *VolumeUsageEntry) GetInstanceId() string {
@@ -5706,7 +5822,7 @@ type FilePaths struct {
 
 func (x *FilePaths) Reset() {
 	*x = FilePaths{}
-	mi := &file_proto_driver_proto_msgTypes[76]
+	mi := &file_proto_driver_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5718,7 +5834,7 @@ func (x *FilePaths) String() string {
 func (*FilePaths) ProtoMessage() {}
 
 func (x *FilePaths) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[76]
+	mi := &file_proto_driver_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5731,7 +5847,7 @@ func (x *FilePaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilePaths.ProtoReflect.Descriptor instead.
 func (*FilePaths) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{76}
+	return file_proto_driver_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FilePaths) GetPaths() []string {
@@ -5755,7 +5871,7 @@ type HostStatsResponse struct {
 
 func (x *HostStatsResponse) Reset() {
 	*x = HostStatsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[77]
+	mi := &file_proto_driver_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5767,7 +5883,7 @@ func (x *HostStatsResponse) String() string {
 func (*HostStatsResponse) ProtoMessage() {}
 
 func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[77]
+	mi := &file_proto_driver_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5780,7 +5896,7 @@ func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatsResponse.ProtoReflect.Descriptor instead.
 func (*HostStatsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{77}
+	return file_proto_driver_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *HostStatsResponse) GetKernelNanoseconds() int64 {
@@ -5835,7 +5951,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_driver_proto_msgTypes[78]
+	mi := &file_proto_driver_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5847,7 +5963,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[78]
+	mi := &file_proto_driver_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5860,7 +5976,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{78}
+	return file_proto_driver_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseRequest) GetRemaining() int64 {
@@ -5886,7 +6002,7 @@ type HostPowerRequest struct {
 
 func (x *HostPowerRequest) Reset() {
 	*x = HostPowerRequest{}
-	mi := &file_proto_driver_proto_msgTypes[79]
+	mi := &file_proto_driver_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5898,7 +6014,7 @@ func (x *HostPowerRequest) String() string {
 func (*HostPowerRequest) ProtoMessage() {}
 
 func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[79]
+	mi := &file_proto_driver_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5911,7 +6027,7 @@ func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPowerRequest.ProtoReflect.Descriptor instead.
 func (*HostPowerRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{79}
+	return file_proto_driver_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *HostPowerRequest) GetAction() string {
@@ -5930,7 +6046,7 @@ type HostMaintenanceRequest struct {
 
 func (x *HostMaintenanceRequest) Reset() {
 	*x = HostMaintenanceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[80]
+	mi := &file_proto_driver_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +6058,7 @@ func (x *HostMaintenanceRequest) String() string {
 func (*HostMaintenanceRequest) ProtoMessage() {}
 
 func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[80]
+	mi := &file_proto_driver_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6071,7 @@ func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostMaintenanceRequest.ProtoReflect.Descriptor instead.
 func (*HostMaintenanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{80}
+	return file_proto_driver_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *HostMaintenanceRequest) GetOn() bool {
@@ -5978,7 +6094,7 @@ type OpenDisksStep struct {
 
 func (x *OpenDisksStep) Reset() {
 	*x = OpenDisksStep{}
-	mi := &file_proto_driver_proto_msgTypes[81]
+	mi := &file_proto_driver_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5990,7 +6106,7 @@ func (x *OpenDisksStep) String() string {
 func (*OpenDisksStep) ProtoMessage() {}
 
 func (x *OpenDisksStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[81]
+	mi := &file_proto_driver_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6003,7 +6119,7 @@ func (x *OpenDisksStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenDisksStep.ProtoReflect.Descriptor instead.
 func (*OpenDisksStep) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{81}
+	return file_proto_driver_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *OpenDisksStep) GetRequest() *OpenDisksRequest {
@@ -6033,7 +6149,7 @@ type OpenDisksRequest struct {
 
 func (x *OpenDisksRequest) Reset() {
 	*x = OpenDisksRequest{}
-	mi := &file_proto_driver_proto_msgTypes[82]
+	mi := &file_proto_driver_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6045,7 +6161,7 @@ func (x *OpenDisksRequest) String() string {
 func (*OpenDisksRequest) ProtoMessage() {}
 
 func (x *OpenDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[82]
+	mi := &file_proto_driver_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6058,7 +6174,7 @@ func (x *OpenDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenDisksRequest.ProtoReflect.Descriptor instead.
 func (*OpenDisksRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{82}
+	return file_proto_driver_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OpenDisksRequest) GetSpec() *InstanceSpec {
@@ -6108,7 +6224,7 @@ type OpenedDisks struct {
 
 func (x *OpenedDisks) Reset() {
 	*x = OpenedDisks{}
-	mi := &file_proto_driver_proto_msgTypes[83]
+	mi := &file_proto_driver_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6120,7 +6236,7 @@ func (x *OpenedDisks) String() string {
 func (*OpenedDisks) ProtoMessage() {}
 
 func (x *OpenedDisks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[83]
+	mi := &file_proto_driver_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6133,7 +6249,7 @@ func (x *OpenedDisks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenedDisks.ProtoReflect.Descriptor instead.
 func (*OpenedDisks) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{83}
+	return file_proto_driver_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OpenedDisks) GetDisks() []*OpenedDisk {
@@ -6176,7 +6292,7 @@ type OpenedDisk struct {
 
 func (x *OpenedDisk) Reset() {
 	*x = OpenedDisk{}
-	mi := &file_proto_driver_proto_msgTypes[84]
+	mi := &file_proto_driver_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6188,7 +6304,7 @@ func (x *OpenedDisk) String() string {
 func (*OpenedDisk) ProtoMessage() {}
 
 func (x *OpenedDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[84]
+	mi := &file_proto_driver_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6201,7 +6317,7 @@ func (x *OpenedDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenedDisk.ProtoReflect.Descriptor instead.
 func (*OpenedDisk) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{84}
+	return file_proto_driver_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OpenedDisk) GetName() string {
@@ -6242,7 +6358,7 @@ type Firmware struct {
 
 func (x *Firmware) Reset() {
 	*x = Firmware{}
-	mi := &file_proto_driver_proto_msgTypes[85]
+	mi := &file_proto_driver_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6370,7 @@ func (x *Firmware) String() string {
 func (*Firmware) ProtoMessage() {}
 
 func (x *Firmware) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[85]
+	mi := &file_proto_driver_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6383,7 @@ func (x *Firmware) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firmware.ProtoReflect.Descriptor instead.
 func (*Firmware) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{85}
+	return file_proto_driver_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Firmware) GetUefiVariables() []byte {
@@ -6297,7 +6413,7 @@ type VolumePathRequest struct {
 
 func (x *VolumePathRequest) Reset() {
 	*x = VolumePathRequest{}
-	mi := &file_proto_driver_proto_msgTypes[86]
+	mi := &file_proto_driver_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6425,7 @@ func (x *VolumePathRequest) String() string {
 func (*VolumePathRequest) ProtoMessage() {}
 
 func (x *VolumePathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[86]
+	mi := &file_proto_driver_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6438,7 @@ func (x *VolumePathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumePathRequest.ProtoReflect.Descriptor instead.
 func (*VolumePathRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{86}
+	return file_proto_driver_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *VolumePathRequest) GetInstanceId() string {
@@ -6370,7 +6486,7 @@ type VolumeLayer struct {
 
 func (x *VolumeLayer) Reset() {
 	*x = VolumeLayer{}
-	mi := &file_proto_driver_proto_msgTypes[87]
+	mi := &file_proto_driver_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6382,7 +6498,7 @@ func (x *VolumeLayer) String() string {
 func (*VolumeLayer) ProtoMessage() {}
 
 func (x *VolumeLayer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[87]
+	mi := &file_proto_driver_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6395,7 +6511,7 @@ func (x *VolumeLayer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeLayer.ProtoReflect.Descriptor instead.
 func (*VolumeLayer) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{87}
+	return file_proto_driver_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *VolumeLayer) GetPath() string {
@@ -6421,7 +6537,7 @@ type Counters struct {
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_driver_proto_msgTypes[88]
+	mi := &file_proto_driver_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6433,7 +6549,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[88]
+	mi := &file_proto_driver_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6446,7 +6562,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{88}
+	return file_proto_driver_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Counters) GetGuests() []*GuestCounters {
@@ -6471,7 +6587,7 @@ type GuestCounters struct {
 
 func (x *GuestCounters) Reset() {
 	*x = GuestCounters{}
-	mi := &file_proto_driver_proto_msgTypes[89]
+	mi := &file_proto_driver_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6599,7 @@ func (x *GuestCounters) String() string {
 func (*GuestCounters) ProtoMessage() {}
 
 func (x *GuestCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[89]
+	mi := &file_proto_driver_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6612,7 @@ func (x *GuestCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestCounters.ProtoReflect.Descriptor instead.
 func (*GuestCounters) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{89}
+	return file_proto_driver_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GuestCounters) GetInstanceId() string {
@@ -6561,7 +6677,7 @@ type DeviceCounters struct {
 
 func (x *DeviceCounters) Reset() {
 	*x = DeviceCounters{}
-	mi := &file_proto_driver_proto_msgTypes[90]
+	mi := &file_proto_driver_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6573,7 +6689,7 @@ func (x *DeviceCounters) String() string {
 func (*DeviceCounters) ProtoMessage() {}
 
 func (x *DeviceCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[90]
+	mi := &file_proto_driver_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6586,7 +6702,7 @@ func (x *DeviceCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceCounters.ProtoReflect.Descriptor instead.
 func (*DeviceCounters) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{90}
+	return file_proto_driver_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DeviceCounters) GetDevice() string {
@@ -6826,7 +6942,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"fileSystem\"6\n" +
 	"\x04File\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
-	"\bcontents\x18\x02 \x01(\fR\bcontents\"\xa9\x02\n" +
+	"\bcontents\x18\x02 \x01(\fR\bcontents\"\xbb\x02\n" +
 	"\x05Image\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
@@ -6837,7 +6953,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"properties\x18\x06 \x03(\v2).kilonova.driver.v1.Image.PropertiesEntryR\n" +
 	"properties\x12\x1f\n" +
 	"\vdisk_format\x18\a \x01(\tR\n" +
-	"diskFormat\x1a=\n" +
+	"diskFormat\x12\x10\n" +
+	"\x03key\x18\b \x01(\fR\x03key\x1a=\n" +
 	"\x0fPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc2\x03\n" +
@@ -6892,7 +7009,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\n" +
 	"_icmp_typeB\f\n" +
 	"\n" +
-	"_icmp_code\"\x81\x06\n" +
+	"_icmp_code\"\xb7\x06\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06device\x18\x02 \x01(\tR\x06device\x12\x10\n" +
@@ -6917,7 +7034,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x03rbd\x18\x10 \x01(\v2\x1d.kilonova.driver.v1.RBDVolumeH\x00R\x03rbd\x127\n" +
 	"\x05iscsi\x18\x11 \x01(\v2\x1f.kilonova.driver.v1.ISCSIVolumeH\x00R\x05iscsi\x121\n" +
 	"\x03smb\x18\x13 \x01(\v2\x1d.kilonova.driver.v1.SMBVolumeH\x00R\x03smb\x121\n" +
-	"\x03nfs\x18\x14 \x01(\v2\x1d.kilonova.driver.v1.NFSVolumeH\x00R\x03nfsB\x06\n" +
+	"\x03nfs\x18\x14 \x01(\v2\x1d.kilonova.driver.v1.NFSVolumeH\x00R\x03nfs\x124\n" +
+	"\x04nvme\x18\x16 \x01(\v2\x1e.kilonova.driver.v1.NVMeVolumeH\x00R\x04nvmeB\x06\n" +
 	"\x04kindJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xca\x01\n" +
 	"\fVolumeLimits\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x03R\n" +
@@ -6963,7 +7081,15 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\tISCSIPath\x12\x16\n" +
 	"\x06portal\x18\x01 \x01(\tR\x06portal\x12\x10\n" +
 	"\x03iqn\x18\x02 \x01(\tR\x03iqn\x12\x10\n" +
-	"\x03lun\x18\x03 \x01(\x03R\x03lun\"O\n" +
+	"\x03lun\x18\x03 \x01(\x03R\x03lun\"\x91\x01\n" +
+	"\n" +
+	"NVMeVolume\x12\x18\n" +
+	"\aportals\x18\x01 \x03(\tR\aportals\x12\x10\n" +
+	"\x03nqn\x18\x02 \x01(\tR\x03nqn\x12\x19\n" +
+	"\bhost_nqn\x18\x03 \x01(\tR\ahostNqn\x12\x12\n" +
+	"\x04uuid\x18\x04 \x01(\tR\x04uuid\x12\x14\n" +
+	"\x05nguid\x18\x05 \x01(\tR\x05nguid\x12\x12\n" +
+	"\x04nsid\x18\x06 \x01(\rR\x04nsid\"O\n" +
 	"\tNFSVolume\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
@@ -7025,12 +7151,13 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x1b\n" +
 	"\tvolume_id\x18\x02 \x01(\tR\bvolumeId\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\"\x8a\x01\n" +
+	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\"\x9c\x01\n" +
 	"\x0fSnapshotRequest\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
 	"\x06format\x18\x03 \x01(\tR\x06format\x12\x18\n" +
-	"\aquiesce\x18\x04 \x01(\bR\aquiesce\"\xbb\x01\n" +
+	"\aquiesce\x18\x04 \x01(\bR\aquiesce\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\fR\x03key\"\xbb\x01\n" +
 	"\x15VolumeSnapshotRequest\x121\n" +
 	"\x03ref\x18\x01 \x01(\v2\x1f.kilonova.driver.v1.InstanceRefR\x03ref\x12\x1b\n" +
 	"\tvolume_id\x18\x02 \x01(\tR\bvolumeId\x12\x1f\n" +
@@ -7305,7 +7432,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -7351,64 +7478,65 @@ var file_proto_driver_proto_goTypes = []any{
 	(*RBDVolume)(nil),               // 41: kilonova.driver.v1.RBDVolume
 	(*ISCSIVolume)(nil),             // 42: kilonova.driver.v1.ISCSIVolume
 	(*ISCSIPath)(nil),               // 43: kilonova.driver.v1.ISCSIPath
-	(*NFSVolume)(nil),               // 44: kilonova.driver.v1.NFSVolume
-	(*SMBVolume)(nil),               // 45: kilonova.driver.v1.SMBVolume
-	(*AttachedDevice)(nil),          // 46: kilonova.driver.v1.AttachedDevice
-	(*InstanceStatus)(nil),          // 47: kilonova.driver.v1.InstanceStatus
-	(*InstanceList)(nil),            // 48: kilonova.driver.v1.InstanceList
-	(*DestroyRequest)(nil),          // 49: kilonova.driver.v1.DestroyRequest
-	(*StopRequest)(nil),             // 50: kilonova.driver.v1.StopRequest
-	(*RebootRequest)(nil),           // 51: kilonova.driver.v1.RebootRequest
-	(*PasswordRequest)(nil),         // 52: kilonova.driver.v1.PasswordRequest
-	(*VolumeRequest)(nil),           // 53: kilonova.driver.v1.VolumeRequest
-	(*SwapVolumeRequest)(nil),       // 54: kilonova.driver.v1.SwapVolumeRequest
-	(*ExtendVolumeRequest)(nil),     // 55: kilonova.driver.v1.ExtendVolumeRequest
-	(*SnapshotRequest)(nil),         // 56: kilonova.driver.v1.SnapshotRequest
-	(*VolumeSnapshotRequest)(nil),   // 57: kilonova.driver.v1.VolumeSnapshotRequest
-	(*VolumeConnectorResponse)(nil), // 58: kilonova.driver.v1.VolumeConnectorResponse
-	(*ShareRequest)(nil),            // 59: kilonova.driver.v1.ShareRequest
-	(*InterfaceRequest)(nil),        // 60: kilonova.driver.v1.InterfaceRequest
-	(*MigrateRequest)(nil),          // 61: kilonova.driver.v1.MigrateRequest
-	(*MigrateCheck)(nil),            // 62: kilonova.driver.v1.MigrateCheck
-	(*MigrateProgress)(nil),         // 63: kilonova.driver.v1.MigrateProgress
-	(*DiskFile)(nil),                // 64: kilonova.driver.v1.DiskFile
-	(*DiskFiles)(nil),               // 65: kilonova.driver.v1.DiskFiles
-	(*ConsoleOutputRequest)(nil),    // 66: kilonova.driver.v1.ConsoleOutputRequest
-	(*ConsoleOutputResponse)(nil),   // 67: kilonova.driver.v1.ConsoleOutputResponse
-	(*ConsoleEndpointRequest)(nil),  // 68: kilonova.driver.v1.ConsoleEndpointRequest
-	(*ConsoleEndpointResponse)(nil), // 69: kilonova.driver.v1.ConsoleEndpointResponse
-	(*DiagnosticsResponse)(nil),     // 70: kilonova.driver.v1.DiagnosticsResponse
-	(*CPUTime)(nil),                 // 71: kilonova.driver.v1.CPUTime
-	(*DiskStats)(nil),               // 72: kilonova.driver.v1.DiskStats
-	(*NICStats)(nil),                // 73: kilonova.driver.v1.NICStats
-	(*VolumeUsages)(nil),            // 74: kilonova.driver.v1.VolumeUsages
-	(*VolumeUsageEntry)(nil),        // 75: kilonova.driver.v1.VolumeUsageEntry
-	(*FilePaths)(nil),               // 76: kilonova.driver.v1.FilePaths
-	(*HostStatsResponse)(nil),       // 77: kilonova.driver.v1.HostStatsResponse
-	(*LeaseRequest)(nil),            // 78: kilonova.driver.v1.LeaseRequest
-	(*HostPowerRequest)(nil),        // 79: kilonova.driver.v1.HostPowerRequest
-	(*HostMaintenanceRequest)(nil),  // 80: kilonova.driver.v1.HostMaintenanceRequest
-	(*OpenDisksStep)(nil),           // 81: kilonova.driver.v1.OpenDisksStep
-	(*OpenDisksRequest)(nil),        // 82: kilonova.driver.v1.OpenDisksRequest
-	(*OpenedDisks)(nil),             // 83: kilonova.driver.v1.OpenedDisks
-	(*OpenedDisk)(nil),              // 84: kilonova.driver.v1.OpenedDisk
-	(*Firmware)(nil),                // 85: kilonova.driver.v1.Firmware
-	(*VolumePathRequest)(nil),       // 86: kilonova.driver.v1.VolumePathRequest
-	(*VolumeLayer)(nil),             // 87: kilonova.driver.v1.VolumeLayer
-	(*Counters)(nil),                // 88: kilonova.driver.v1.Counters
-	(*GuestCounters)(nil),           // 89: kilonova.driver.v1.GuestCounters
-	(*DeviceCounters)(nil),          // 90: kilonova.driver.v1.DeviceCounters
-	nil,                             // 91: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 92: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 93: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 94: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 95: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 96: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*NVMeVolume)(nil),              // 44: kilonova.driver.v1.NVMeVolume
+	(*NFSVolume)(nil),               // 45: kilonova.driver.v1.NFSVolume
+	(*SMBVolume)(nil),               // 46: kilonova.driver.v1.SMBVolume
+	(*AttachedDevice)(nil),          // 47: kilonova.driver.v1.AttachedDevice
+	(*InstanceStatus)(nil),          // 48: kilonova.driver.v1.InstanceStatus
+	(*InstanceList)(nil),            // 49: kilonova.driver.v1.InstanceList
+	(*DestroyRequest)(nil),          // 50: kilonova.driver.v1.DestroyRequest
+	(*StopRequest)(nil),             // 51: kilonova.driver.v1.StopRequest
+	(*RebootRequest)(nil),           // 52: kilonova.driver.v1.RebootRequest
+	(*PasswordRequest)(nil),         // 53: kilonova.driver.v1.PasswordRequest
+	(*VolumeRequest)(nil),           // 54: kilonova.driver.v1.VolumeRequest
+	(*SwapVolumeRequest)(nil),       // 55: kilonova.driver.v1.SwapVolumeRequest
+	(*ExtendVolumeRequest)(nil),     // 56: kilonova.driver.v1.ExtendVolumeRequest
+	(*SnapshotRequest)(nil),         // 57: kilonova.driver.v1.SnapshotRequest
+	(*VolumeSnapshotRequest)(nil),   // 58: kilonova.driver.v1.VolumeSnapshotRequest
+	(*VolumeConnectorResponse)(nil), // 59: kilonova.driver.v1.VolumeConnectorResponse
+	(*ShareRequest)(nil),            // 60: kilonova.driver.v1.ShareRequest
+	(*InterfaceRequest)(nil),        // 61: kilonova.driver.v1.InterfaceRequest
+	(*MigrateRequest)(nil),          // 62: kilonova.driver.v1.MigrateRequest
+	(*MigrateCheck)(nil),            // 63: kilonova.driver.v1.MigrateCheck
+	(*MigrateProgress)(nil),         // 64: kilonova.driver.v1.MigrateProgress
+	(*DiskFile)(nil),                // 65: kilonova.driver.v1.DiskFile
+	(*DiskFiles)(nil),               // 66: kilonova.driver.v1.DiskFiles
+	(*ConsoleOutputRequest)(nil),    // 67: kilonova.driver.v1.ConsoleOutputRequest
+	(*ConsoleOutputResponse)(nil),   // 68: kilonova.driver.v1.ConsoleOutputResponse
+	(*ConsoleEndpointRequest)(nil),  // 69: kilonova.driver.v1.ConsoleEndpointRequest
+	(*ConsoleEndpointResponse)(nil), // 70: kilonova.driver.v1.ConsoleEndpointResponse
+	(*DiagnosticsResponse)(nil),     // 71: kilonova.driver.v1.DiagnosticsResponse
+	(*CPUTime)(nil),                 // 72: kilonova.driver.v1.CPUTime
+	(*DiskStats)(nil),               // 73: kilonova.driver.v1.DiskStats
+	(*NICStats)(nil),                // 74: kilonova.driver.v1.NICStats
+	(*VolumeUsages)(nil),            // 75: kilonova.driver.v1.VolumeUsages
+	(*VolumeUsageEntry)(nil),        // 76: kilonova.driver.v1.VolumeUsageEntry
+	(*FilePaths)(nil),               // 77: kilonova.driver.v1.FilePaths
+	(*HostStatsResponse)(nil),       // 78: kilonova.driver.v1.HostStatsResponse
+	(*LeaseRequest)(nil),            // 79: kilonova.driver.v1.LeaseRequest
+	(*HostPowerRequest)(nil),        // 80: kilonova.driver.v1.HostPowerRequest
+	(*HostMaintenanceRequest)(nil),  // 81: kilonova.driver.v1.HostMaintenanceRequest
+	(*OpenDisksStep)(nil),           // 82: kilonova.driver.v1.OpenDisksStep
+	(*OpenDisksRequest)(nil),        // 83: kilonova.driver.v1.OpenDisksRequest
+	(*OpenedDisks)(nil),             // 84: kilonova.driver.v1.OpenedDisks
+	(*OpenedDisk)(nil),              // 85: kilonova.driver.v1.OpenedDisk
+	(*Firmware)(nil),                // 86: kilonova.driver.v1.Firmware
+	(*VolumePathRequest)(nil),       // 87: kilonova.driver.v1.VolumePathRequest
+	(*VolumeLayer)(nil),             // 88: kilonova.driver.v1.VolumeLayer
+	(*Counters)(nil),                // 89: kilonova.driver.v1.Counters
+	(*GuestCounters)(nil),           // 90: kilonova.driver.v1.GuestCounters
+	(*DeviceCounters)(nil),          // 91: kilonova.driver.v1.DeviceCounters
+	nil,                             // 92: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 93: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 94: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 95: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 96: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 97: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	91,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	92,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -7419,20 +7547,20 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	92,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	93,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	26,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	93,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	94,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
 	27,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
 	35,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	25,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	94,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	95,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
 	26,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
 	26,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
 	24,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
 	22,  // 24: kilonova.driver.v1.InstanceSpec.labels:type_name -> kilonova.driver.v1.InstanceLabels
 	23,  // 25: kilonova.driver.v1.InstanceLabels.fixed_ips:type_name -> kilonova.driver.v1.FixedIP
-	95,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	96,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
 	28,  // 27: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
 	29,  // 28: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
 	30,  // 29: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
@@ -7447,178 +7575,179 @@ var file_proto_driver_proto_depIdxs = []int32{
 	40,  // 38: kilonova.driver.v1.Volume.nbd:type_name -> kilonova.driver.v1.NBDVolume
 	41,  // 39: kilonova.driver.v1.Volume.rbd:type_name -> kilonova.driver.v1.RBDVolume
 	42,  // 40: kilonova.driver.v1.Volume.iscsi:type_name -> kilonova.driver.v1.ISCSIVolume
-	45,  // 41: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
-	44,  // 42: kilonova.driver.v1.Volume.nfs:type_name -> kilonova.driver.v1.NFSVolume
-	43,  // 43: kilonova.driver.v1.ISCSIVolume.paths:type_name -> kilonova.driver.v1.ISCSIPath
-	46,  // 44: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
-	47,  // 45: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
-	19,  // 46: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 47: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 48: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 49: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 50: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	35,  // 51: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
-	19,  // 52: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	35,  // 53: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
-	35,  // 54: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
-	19,  // 55: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 56: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 57: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	96,  // 58: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
-	19,  // 59: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	19,  // 60: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	27,  // 61: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
-	19,  // 62: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	20,  // 63: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	64,  // 64: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
-	71,  // 65: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
-	72,  // 66: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
-	73,  // 67: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
-	75,  // 68: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	82,  // 69: kilonova.driver.v1.OpenDisksStep.request:type_name -> kilonova.driver.v1.OpenDisksRequest
-	20,  // 70: kilonova.driver.v1.OpenDisksRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	85,  // 71: kilonova.driver.v1.OpenDisksRequest.firmware:type_name -> kilonova.driver.v1.Firmware
-	84,  // 72: kilonova.driver.v1.OpenedDisks.disks:type_name -> kilonova.driver.v1.OpenedDisk
-	85,  // 73: kilonova.driver.v1.OpenedDisks.firmware:type_name -> kilonova.driver.v1.Firmware
-	87,  // 74: kilonova.driver.v1.VolumePathRequest.layers:type_name -> kilonova.driver.v1.VolumeLayer
-	89,  // 75: kilonova.driver.v1.Counters.guests:type_name -> kilonova.driver.v1.GuestCounters
-	90,  // 76: kilonova.driver.v1.GuestCounters.disks:type_name -> kilonova.driver.v1.DeviceCounters
-	90,  // 77: kilonova.driver.v1.GuestCounters.nics:type_name -> kilonova.driver.v1.DeviceCounters
-	0,   // 78: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
-	3,   // 79: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
-	0,   // 80: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
-	0,   // 81: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
-	0,   // 82: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
-	20,  // 83: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
-	49,  // 84: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
-	0,   // 85: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
-	18,  // 86: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
-	20,  // 87: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 88: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 89: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 90: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 91: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
-	20,  // 92: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
-	20,  // 93: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
-	19,  // 94: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 95: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
-	50,  // 96: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
-	51,  // 97: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
-	19,  // 98: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 99: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 100: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 101: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 102: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
-	52,  // 103: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
-	19,  // 104: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 105: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
-	53,  // 106: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	53,  // 107: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
-	54,  // 108: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
-	55,  // 109: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
-	56,  // 110: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
-	57,  // 111: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	57,  // 112: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
-	0,   // 113: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
-	59,  // 114: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
-	59,  // 115: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	81,  // 116: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
-	86,  // 117: kilonova.driver.v1.Driver.SetVolumePath:input_type -> kilonova.driver.v1.VolumePathRequest
-	60,  // 118: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	60,  // 119: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	60,  // 120: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
-	18,  // 121: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
-	18,  // 122: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
-	61,  // 123: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 124: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 125: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 126: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
-	19,  // 127: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
-	19,  // 128: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
-	61,  // 129: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 130: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 131: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	61,  // 132: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
-	66,  // 133: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
-	68,  // 134: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
-	19,  // 135: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
-	0,   // 136: kilonova.driver.v1.Driver.ReadCounters:input_type -> kilonova.driver.v1.Empty
-	0,   // 137: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
-	0,   // 138: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
-	18,  // 139: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	79,  // 140: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	80,  // 141: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	78,  // 142: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 143: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 144: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 145: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 146: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 147: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	47,  // 148: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 149: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	48,  // 150: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	47,  // 151: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	47,  // 152: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	47,  // 153: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 154: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 155: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 159: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 160: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 163: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 165: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 166: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 167: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 168: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 169: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 170: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	46,  // 171: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 172: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 173: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 174: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 175: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 176: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 177: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	58,  // 178: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 179: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 180: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	83,  // 181: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
-	0,   // 182: kilonova.driver.v1.Driver.SetVolumePath:output_type -> kilonova.driver.v1.Empty
-	46,  // 183: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 184: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 185: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 186: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
-	21,  // 187: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
-	62,  // 188: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	62,  // 189: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 190: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	63,  // 191: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 192: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 193: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 194: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 195: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	65,  // 196: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 197: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	67,  // 198: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	69,  // 199: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	70,  // 200: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	88,  // 201: kilonova.driver.v1.Driver.ReadCounters:output_type -> kilonova.driver.v1.Counters
-	74,  // 202: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	77,  // 203: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	76,  // 204: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 205: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 206: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 207: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	143, // [143:208] is the sub-list for method output_type
-	78,  // [78:143] is the sub-list for method input_type
-	78,  // [78:78] is the sub-list for extension type_name
-	78,  // [78:78] is the sub-list for extension extendee
-	0,   // [0:78] is the sub-list for field type_name
+	46,  // 41: kilonova.driver.v1.Volume.smb:type_name -> kilonova.driver.v1.SMBVolume
+	45,  // 42: kilonova.driver.v1.Volume.nfs:type_name -> kilonova.driver.v1.NFSVolume
+	44,  // 43: kilonova.driver.v1.Volume.nvme:type_name -> kilonova.driver.v1.NVMeVolume
+	43,  // 44: kilonova.driver.v1.ISCSIVolume.paths:type_name -> kilonova.driver.v1.ISCSIPath
+	47,  // 45: kilonova.driver.v1.InstanceStatus.devices:type_name -> kilonova.driver.v1.AttachedDevice
+	48,  // 46: kilonova.driver.v1.InstanceList.instances:type_name -> kilonova.driver.v1.InstanceStatus
+	19,  // 47: kilonova.driver.v1.DestroyRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 48: kilonova.driver.v1.StopRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 49: kilonova.driver.v1.RebootRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 50: kilonova.driver.v1.PasswordRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 51: kilonova.driver.v1.VolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	35,  // 52: kilonova.driver.v1.VolumeRequest.volume:type_name -> kilonova.driver.v1.Volume
+	19,  // 53: kilonova.driver.v1.SwapVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	35,  // 54: kilonova.driver.v1.SwapVolumeRequest.old:type_name -> kilonova.driver.v1.Volume
+	35,  // 55: kilonova.driver.v1.SwapVolumeRequest.new:type_name -> kilonova.driver.v1.Volume
+	19,  // 56: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 57: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 58: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	97,  // 59: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	19,  // 60: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	19,  // 61: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	27,  // 62: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
+	19,  // 63: kilonova.driver.v1.MigrateRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
+	20,  // 64: kilonova.driver.v1.MigrateRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	65,  // 65: kilonova.driver.v1.DiskFiles.files:type_name -> kilonova.driver.v1.DiskFile
+	72,  // 66: kilonova.driver.v1.DiagnosticsResponse.cpus:type_name -> kilonova.driver.v1.CPUTime
+	73,  // 67: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
+	74,  // 68: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
+	76,  // 69: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
+	83,  // 70: kilonova.driver.v1.OpenDisksStep.request:type_name -> kilonova.driver.v1.OpenDisksRequest
+	20,  // 71: kilonova.driver.v1.OpenDisksRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
+	86,  // 72: kilonova.driver.v1.OpenDisksRequest.firmware:type_name -> kilonova.driver.v1.Firmware
+	85,  // 73: kilonova.driver.v1.OpenedDisks.disks:type_name -> kilonova.driver.v1.OpenedDisk
+	86,  // 74: kilonova.driver.v1.OpenedDisks.firmware:type_name -> kilonova.driver.v1.Firmware
+	88,  // 75: kilonova.driver.v1.VolumePathRequest.layers:type_name -> kilonova.driver.v1.VolumeLayer
+	90,  // 76: kilonova.driver.v1.Counters.guests:type_name -> kilonova.driver.v1.GuestCounters
+	91,  // 77: kilonova.driver.v1.GuestCounters.disks:type_name -> kilonova.driver.v1.DeviceCounters
+	91,  // 78: kilonova.driver.v1.GuestCounters.nics:type_name -> kilonova.driver.v1.DeviceCounters
+	0,   // 79: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
+	3,   // 80: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
+	0,   // 81: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
+	0,   // 82: kilonova.driver.v1.Driver.Fingerprint:input_type -> kilonova.driver.v1.Empty
+	0,   // 83: kilonova.driver.v1.Driver.Events:input_type -> kilonova.driver.v1.Empty
+	20,  // 84: kilonova.driver.v1.Driver.Create:input_type -> kilonova.driver.v1.InstanceSpec
+	50,  // 85: kilonova.driver.v1.Driver.Destroy:input_type -> kilonova.driver.v1.DestroyRequest
+	0,   // 86: kilonova.driver.v1.Driver.List:input_type -> kilonova.driver.v1.Empty
+	18,  // 87: kilonova.driver.v1.Driver.Inspect:input_type -> kilonova.driver.v1.InstanceID
+	20,  // 88: kilonova.driver.v1.Driver.Recover:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 89: kilonova.driver.v1.Driver.Rebuild:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 90: kilonova.driver.v1.Driver.Resize:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 91: kilonova.driver.v1.Driver.RevertResize:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 92: kilonova.driver.v1.Driver.ConfirmResize:input_type -> kilonova.driver.v1.InstanceRef
+	20,  // 93: kilonova.driver.v1.Driver.Redefine:input_type -> kilonova.driver.v1.InstanceSpec
+	20,  // 94: kilonova.driver.v1.Driver.Rescue:input_type -> kilonova.driver.v1.InstanceSpec
+	19,  // 95: kilonova.driver.v1.Driver.Unrescue:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 96: kilonova.driver.v1.Driver.Start:input_type -> kilonova.driver.v1.InstanceRef
+	51,  // 97: kilonova.driver.v1.Driver.Stop:input_type -> kilonova.driver.v1.StopRequest
+	52,  // 98: kilonova.driver.v1.Driver.Reboot:input_type -> kilonova.driver.v1.RebootRequest
+	19,  // 99: kilonova.driver.v1.Driver.Pause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 100: kilonova.driver.v1.Driver.Unpause:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 101: kilonova.driver.v1.Driver.Suspend:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 102: kilonova.driver.v1.Driver.Resume:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 103: kilonova.driver.v1.Driver.TriggerCrashDump:input_type -> kilonova.driver.v1.InstanceRef
+	53,  // 104: kilonova.driver.v1.Driver.SetAdminPassword:input_type -> kilonova.driver.v1.PasswordRequest
+	19,  // 105: kilonova.driver.v1.Driver.Quiesce:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 106: kilonova.driver.v1.Driver.Unquiesce:input_type -> kilonova.driver.v1.InstanceRef
+	54,  // 107: kilonova.driver.v1.Driver.AttachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	54,  // 108: kilonova.driver.v1.Driver.DetachVolume:input_type -> kilonova.driver.v1.VolumeRequest
+	55,  // 109: kilonova.driver.v1.Driver.SwapVolume:input_type -> kilonova.driver.v1.SwapVolumeRequest
+	56,  // 110: kilonova.driver.v1.Driver.ExtendVolume:input_type -> kilonova.driver.v1.ExtendVolumeRequest
+	57,  // 111: kilonova.driver.v1.Driver.Snapshot:input_type -> kilonova.driver.v1.SnapshotRequest
+	58,  // 112: kilonova.driver.v1.Driver.VolumeSnapshotCreate:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	58,  // 113: kilonova.driver.v1.Driver.VolumeSnapshotDelete:input_type -> kilonova.driver.v1.VolumeSnapshotRequest
+	0,   // 114: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
+	60,  // 115: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
+	60,  // 116: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
+	82,  // 117: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
+	87,  // 118: kilonova.driver.v1.Driver.SetVolumePath:input_type -> kilonova.driver.v1.VolumePathRequest
+	61,  // 119: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	61,  // 120: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	61,  // 121: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
+	18,  // 122: kilonova.driver.v1.Driver.ResetLinks:input_type -> kilonova.driver.v1.InstanceID
+	18,  // 123: kilonova.driver.v1.Driver.ProbeGuestAgent:input_type -> kilonova.driver.v1.InstanceID
+	62,  // 124: kilonova.driver.v1.Driver.CheckMigrateDestination:input_type -> kilonova.driver.v1.MigrateRequest
+	62,  // 125: kilonova.driver.v1.Driver.CheckMigrateSource:input_type -> kilonova.driver.v1.MigrateRequest
+	62,  // 126: kilonova.driver.v1.Driver.PrepareMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	62,  // 127: kilonova.driver.v1.Driver.LiveMigrate:input_type -> kilonova.driver.v1.MigrateRequest
+	19,  // 128: kilonova.driver.v1.Driver.ForceCompleteMigration:input_type -> kilonova.driver.v1.InstanceRef
+	19,  // 129: kilonova.driver.v1.Driver.AbortMigration:input_type -> kilonova.driver.v1.InstanceRef
+	62,  // 130: kilonova.driver.v1.Driver.FinishMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	62,  // 131: kilonova.driver.v1.Driver.RollbackMigration:input_type -> kilonova.driver.v1.MigrateRequest
+	62,  // 132: kilonova.driver.v1.Driver.ExportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	62,  // 133: kilonova.driver.v1.Driver.ImportDisks:input_type -> kilonova.driver.v1.MigrateRequest
+	67,  // 134: kilonova.driver.v1.Driver.ConsoleOutput:input_type -> kilonova.driver.v1.ConsoleOutputRequest
+	69,  // 135: kilonova.driver.v1.Driver.ConsoleEndpoint:input_type -> kilonova.driver.v1.ConsoleEndpointRequest
+	19,  // 136: kilonova.driver.v1.Driver.Diagnostics:input_type -> kilonova.driver.v1.InstanceRef
+	0,   // 137: kilonova.driver.v1.Driver.ReadCounters:input_type -> kilonova.driver.v1.Empty
+	0,   // 138: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
+	0,   // 139: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
+	18,  // 140: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
+	80,  // 141: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	81,  // 142: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	79,  // 143: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	1,   // 144: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 145: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 146: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 147: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 148: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	48,  // 149: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 150: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	49,  // 151: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	48,  // 152: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	48,  // 153: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	48,  // 154: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 155: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 156: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 163: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 166: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 167: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 168: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 169: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 170: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 171: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	47,  // 172: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 173: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 174: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 175: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 176: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 177: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 178: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	59,  // 179: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 180: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 181: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	84,  // 182: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
+	0,   // 183: kilonova.driver.v1.Driver.SetVolumePath:output_type -> kilonova.driver.v1.Empty
+	47,  // 184: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 185: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 186: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 187: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
+	21,  // 188: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
+	63,  // 189: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	63,  // 190: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 191: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	64,  // 192: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 193: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 194: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 195: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 196: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	66,  // 197: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 198: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	68,  // 199: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	70,  // 200: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	71,  // 201: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	89,  // 202: kilonova.driver.v1.Driver.ReadCounters:output_type -> kilonova.driver.v1.Counters
+	75,  // 203: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	78,  // 204: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	77,  // 205: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 206: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 207: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 208: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	144, // [144:209] is the sub-list for method output_type
+	79,  // [79:144] is the sub-list for method input_type
+	79,  // [79:79] is the sub-list for extension type_name
+	79,  // [79:79] is the sub-list for extension extendee
+	0,   // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_proto_driver_proto_init() }
@@ -7642,6 +7771,7 @@ func file_proto_driver_proto_init() {
 		(*Volume_Iscsi)(nil),
 		(*Volume_Smb)(nil),
 		(*Volume_Nfs)(nil),
+		(*Volume_Nvme)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -7649,7 +7779,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   97,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

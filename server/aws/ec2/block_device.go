@@ -42,9 +42,9 @@ func badMapping(format string, args ...any) error {
 }
 
 // bootsLocally reports whether instances of an image get a local root disk, because only that can be booted with
-// the kernel of another image.
+// the kernel of another image, or be written from an encrypted image.
 func bootsLocally(img *images.Image) bool {
-	return img.SHA512 != "" && instances.BootImagesOf(img.Properties).Kernel != ""
+	return img.SHA512 != "" && (img.Encrypted || instances.BootImagesOf(img.Properties).Kernel != "")
 }
 
 // mapsToDisk reports whether EC2 shows a device that an image lists. Compute handles the others.

@@ -9,7 +9,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/image"
@@ -86,6 +89,30 @@ func TestImageWithAKernelBootsFromALocalDisk(t *testing.T) {
 	})
 	require.False(t, c.stored(c.running()).Flavor.RootOnVolume)
 	require.ElementsMatch(t, []string{"ebs", "instance-store"}, c.ok(c.member, "DescribeImages").all("rootDeviceType"))
+}
+
+func TestCopyOfAnEncryptedImageBootsFromALocalDisk(t *testing.T) {
+	c := newMachines(t)
+	c.putImage(func(img *images.Image) {
+		img.ProjectID, img.Properties = c.member.Project, map[string]string{"hw_ephemeral_encryption": "true"}
+	})
+	source := slices.Collect(images.ImagesOfProject(c.Core.Stale(), c.member.Project))[0].Copy()
+	c.Core.Write(func(tx *state.Txn) {
+		images.PutImageWithKey(tx, source, []byte("key"))
+		for _, h := range slices.Collect(instances.Hosts(tx)) {
+			h = h.Copy()
+			h.Traits = append(slices.Clone(h.Traits), "COMPUTE_EPHEMERAL_ENCRYPTION", hardware.EncryptsImages)
+			instances.PutHost(tx, h)
+		}
+	})
+	ami := shortID("ami", source.ID)
+	c.ami = c.ok(c.member, "CopyImage", "SourceImageId", ami, "SourceRegion", "any", "Name", "copy").first("imageId")
+	c.ok(c.member, "DeregisterImage", "ImageId", ami)
+	id := c.running()
+	c.wantState("running", id)
+	require.False(t, c.stored(id).Flavor.RootOnVolume)
+	require.True(t, c.stored(id).Encrypted())
+	require.Equal(t, "key", string(images.Key(c.Core.Stale(), c.stored(id).ImageID)))
 }
 
 func TestImageIDsAndSharing(t *testing.T) {

@@ -51,10 +51,12 @@ func TestShelve(t *testing.T) {
 		t.Errorf("with an offloading that failed: %s", got)
 	}
 	c.act(202, "admin", "2.1", id, `{"shelveOffload": null}`)
+	c.says(409, "only copy", "alice", "2.35", "DELETE", "/images/"+string(img.ID), nil)
 	c.Core.Drive(nil)
 	if got := c.states(id); got != "SHELVED_OFFLOADED shelved_offloaded <nil> 0" {
 		t.Error(got)
 	}
+	c.says(409, "only copy", "admin", "2.35", "DELETE", "/images/"+string(img.ID), nil)
 	if ins := instance(); ins.HostID != "" || ins.ShelvedImageID != img.ID || instances.GetHostUsage(c.Core.Stale(),
 		one.ID).Used != (instances.Resources{}) {
 		t.Errorf("it still holds something: %+v", ins)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -58,12 +59,22 @@ func (a *API) detach(ctx context.Context, id string) error {
 
 // connector returns that of a connection, with the keys of os-brick that drivers of Cinder expect.
 func (s *settlement) connector(c *volumes.Connection, device string) object {
-	var attributes map[string]string
-	if h := instances.GetHost(s.leader.Stale(), c.HostID); h != nil {
-		attributes = h.Attributes
-	}
-	return object{"host": c.Connector.Host, "ip": c.Connector.IP, "initiator": c.Connector.Initiator,
+	attributes := hostAttributes(s.leader.Stale(), c.HostID)
+	connector := object{"host": c.Connector.Host, "ip": c.Connector.IP, "initiator": c.Connector.Initiator,
 		"os_type":  cmp.Or(attributes[volumes.AttributeOSType], "linux"),
 		"platform": cmp.Or(attributes[volumes.AttributePlatform], "x86_64"), "mountpoint": device,
 		"multipath": attributes[volumes.AttributeMultipath] == "true"}
+	if nqn := attributes[volumes.AttributeNQN]; nqn != "" {
+		connector["nqn"] = nqn
+		connector["nvme_hostid"] = attributes[volumes.AttributeNVMeHostID]
+		connector["nvme_native_multipath"] = attributes[volumes.AttributeNVMeMultipath] == "true"
+	}
+	return connector
+}
+
+func hostAttributes(r state.Reader, id structs.HostID) map[string]string {
+	if h := instances.GetHost(r, id); h != nil {
+		return h.Attributes
+	}
+	return nil
 }

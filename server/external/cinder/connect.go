@@ -61,6 +61,10 @@ func (c *Client) Connect(ctx context.Context, core nomadlike.Core,
 		return nil, structs.Errorf(structs.KindNotSupported, "volume %s is on NFS, which needs a newer agent on the host",
 			d.VolumeID)
 	}
+	if err == nil && info.NVMe != nil && hostAttributes(rd, req.HostID)[volumes.AttributeNQN] == "" {
+		return nil, structs.Errorf(structs.KindNotSupported, "volume %s is on NVMe over TCP, and the host has no NQN "+
+			"(want an agent of this version with the driver libvirt, and nvme-cli)", d.VolumeID)
+	}
 	return info, err
 }
 
@@ -161,12 +165,13 @@ func (in *connectionInfo) smb() *volumes.SMBInfo {
 
 var optionSeparator = regexp.MustCompile(`,\s*|(^|\s+)-o\s*`)
 
-// connectionOf converts connection_info. Its errors have nothing of it but the type.
+const malformed = "has connection data that cannot be read"
+
+// connectionOf converts connection_info. Its errors have nothing of it but the type and the transport.
 func connectionOf(data json.RawMessage, d *volumes.ExternalDisk) (*volumes.ConnectionInfo, error) {
 	refuse := func(format string, args ...any) (*volumes.ConnectionInfo, error) {
 		return nil, structs.Errorf(structs.KindNotSupported, "volume %s %s", d.VolumeID, fmt.Sprintf(format, args...))
 	}
-	const malformed = "has connection data that cannot be read"
 	var in connectionInfo
 	if json.Unmarshal(data, &in) != nil {
 		return refuse(malformed)
@@ -200,12 +205,19 @@ func connectionOf(data json.RawMessage, d *volumes.ExternalDisk) (*volumes.Conne
 		if out.NFS = in.nfs(); out.NFS == nil {
 			return refuse(malformed)
 		}
+	case in.Type == "nvmeof":
+		var err error
+		out.NVMe, err = nvmeOf(data)
+		if err != nil {
+			return refuse("%v", err)
+		}
 	case in.Type == "smbfs":
 		if out.SMB = in.smb(); out.SMB.Share == "" || out.SMB.File == "" {
 			return refuse(malformed)
 		}
 	default:
-		return refuse("has the connection type %q, which hosts cannot use (want rbd, iscsi, nfs or smbfs)", in.Type)
+		return refuse("has the connection type %q, which hosts cannot use (want rbd, iscsi, nvmeof, nfs or smbfs)",
+			in.Type)
 	}
 	return out, nil
 }

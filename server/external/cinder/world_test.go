@@ -44,6 +44,8 @@ type world struct {
 	// fail has the error of each host step that fails.
 	fail map[instances.StepName]string
 	info *volumes.ConnectionInfo // the latest that a host has got
+	// refusal is what it has got instead.
+	refusal error
 }
 
 func newWorld(t *testing.T) *world {
@@ -101,6 +103,7 @@ func (w *world) step(op *instances.Operation) string {
 
 // connect asks for a connection as a host does.
 func (w *world) connect(host structs.HostID, id structs.AttachmentID, target bool) (err error) {
+	defer func() { w.refusal = err }()
 	for range 10 {
 		w.info, err = w.client.Connect(w.t.Context(), w.core, &volumes.ExternalConnectRequest{ID: id, Target: target,
 			HostSession: volumes.HostSession{HostID: host}, KnowsNFS: !w.oldHosts,

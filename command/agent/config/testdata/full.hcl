@@ -407,7 +407,8 @@ client {
   simulated_hosts    = 4
   cpu_metrics        = true
 
-  config_drive_format = "vfat"
+  config_drive_format     = "vfat"
+  config_drive_interfaces = true
 
   image_rbd {
     pools     = ["images"]

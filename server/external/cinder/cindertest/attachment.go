@@ -55,7 +55,7 @@ func (s *Server) serveAttachment(r *request) (int, any) {
 	case http.MethodPost:
 		a.Status, v.Status = "attached", "in-use"
 	case http.MethodDelete:
-		if a.host != "" && r.Header.Get("X-Service-Token") != serviceToken {
+		if a.host != "" && r.Header.Get("X-Service-Token") != ServiceToken {
 			return refuse(http.StatusConflict, "ConflictNovaUsingAttachment")
 		}
 		s.detach(a)

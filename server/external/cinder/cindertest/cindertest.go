@@ -22,8 +22,8 @@ import (
 // Password is that of every iSCSI connection.
 const Password = "chap-s3cret"
 
-// serviceToken is the token of the service user. Any other token is the name of a project.
-const serviceToken = "of-the-service"
+// ServiceToken is the token of the service user. Any other token is the name of a project.
+const ServiceToken = "of-the-service"
 
 // Volume is a volume, with the names of the API.
 type Volume struct {
@@ -47,6 +47,9 @@ type Connector struct {
 	Host, Initiator, Platform string
 	OSType                    string `json:"os_type"`
 	Multipath                 bool
+	NQN                       string
+	NVMeHostID                string `json:"nvme_hostid"`
+	NVMeMultipath             bool   `json:"nvme_native_multipath"`
 }
 
 type snapshot struct {
@@ -178,7 +181,7 @@ func serveTypes(*request) (int, any) {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	if strings.HasPrefix(r.URL.Path, "/v3/") {
-		w.Header().Set("X-Subject-Token", serviceToken)
+		w.Header().Set("X-Subject-Token", ServiceToken)
 		w.WriteHeader(http.StatusCreated)
 		_, _ = w.Write([]byte(`{"token": {"expires_at": "2999-01-01T00:00:00.000000Z", "catalog": []}}`))
 		return
@@ -212,7 +215,7 @@ func refuse(status int, format string, args ...any) (int, any) {
 
 // visible returns a volume if the request may see it, or nil.
 func (s *Server) visible(r *request, id string) *Volume {
-	if v := s.volumes[id]; v != nil && (r.token == serviceToken || r.token == v.Project) {
+	if v := s.volumes[id]; v != nil && (r.token == ServiceToken || r.token == v.Project) {
 		return v
 	}
 	return nil

@@ -173,14 +173,21 @@ func (a *agent) childPIDs(pattern string) []int {
 	out, _ := exec.Command("pgrep", "-f", pattern).Output()
 	var pids []int
 	for _, f := range strings.Fields(string(out)) {
-		env, err := os.ReadFile("/proc/" + f + "/environ")
-		if err == nil && bytes.Contains(env, []byte(a.dir)) {
+		if a.started(f) {
 			var pid int
 			_, _ = fmt.Sscan(f, &pid)
 			pids = append(pids, pid)
 		}
 	}
 	return pids
+}
+
+// started reports whether a process is the agent's. A storage daemon with a user of its own has none of the agent's
+// variables, but logs to its directory.
+func (a *agent) started(pid string) bool {
+	env, _ := os.ReadFile("/proc/" + pid + "/environ")
+	log, _ := os.Readlink("/proc/" + pid + "/fd/2")
+	return bytes.Contains(env, []byte(a.dir)) || strings.HasPrefix(log, cmp.Or(a.state, a.dir)+"/")
 }
 
 func (a *agent) killPlugins() {

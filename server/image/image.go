@@ -5,7 +5,6 @@ import (
 	"context"
 	"iter"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -185,27 +184,15 @@ func (s *Service) Delete(ctx context.Context, caller policy.Caller, id structs.I
 	if err != nil {
 		return err
 	}
-	if ins := offloadedTo(rd, i); ins != nil {
-		return conflict("Image %s is the only copy of the disk of the shelved instance %s. Unshelve or delete that "+
-			"instance, which removes the image too.", id, ins.ID)
+	// The state machine checks this too, once the cluster has reached fsm.FormatVersions.
+	if err := instances.CheckImageDelete(rd, i.ID); err != nil {
+		return err
 	}
 	_, err = images.ImageDelete.Propose(ctx, s.core, &images.ImageDeleteRequest{ID: id})
 	if structs.IsKind(err, structs.KindNotFound) {
 		return missing
 	}
 	return err
-}
-
-// offloadedTo returns the instance whose disk is only in an image, or may be when its operation has ended; or nil.
-func offloadedTo(rd state.Reader, i *images.Image) *instances.Instance {
-	for _, vm := range []instances.VMState{instances.VMShelved, instances.VMShelvedOffloaded} {
-		for ins := range instances.InstancesInState(rd, vm, "", math.MaxInt64) {
-			if ins.ShelvedImageID == i.ID && (vm == instances.VMShelvedOffloaded || ins.OperationID != "") {
-				return ins
-			}
-		}
-	}
-	return nil
 }
 
 // limits returns the limits of a project's images.

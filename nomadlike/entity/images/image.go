@@ -116,7 +116,7 @@ type ImageStoreRequest struct {
 }
 
 // ImageDeleteRequest removes an image with its members: KindNotFound when unknown, KindForbidden
-// when protected.
+// when protected, KindConflict when it is the only disk of an instance.
 type ImageDeleteRequest struct {
 	ID structs.ImageID `codec:"id"`
 }
@@ -229,6 +229,13 @@ var ImageFinish = fsm.Register(27, "image-finish", func(tx *state.Txn, r *ImageF
 	return fsm.None{}, nil
 })
 
+var deleteChecks []func(state.Reader, structs.ImageID) error
+
+// OnDelete registers a function that can refuse ImageDelete. Call it from init.
+func OnDelete(check func(state.Reader, structs.ImageID) error) {
+	deleteChecks = append(deleteChecks, check)
+}
+
 // ImageDelete removes an image with its members. The servers' stores drop bytes that no image names
 // any more.
 var ImageDelete = fsm.RegisterOnce(8, "image-delete", func(tx *state.Txn, r *ImageDeleteRequest) (fsm.None, error) {
@@ -238,6 +245,11 @@ var ImageDelete = fsm.RegisterOnce(8, "image-delete", func(tx *state.Txn, r *Ima
 	}
 	if old.Protected {
 		return fsm.None{}, structs.Errorf(structs.KindForbidden, "Image %s is protected and cannot be deleted.", r.ID)
+	}
+	for _, check := range deleteChecks {
+		if err := check(tx, r.ID); err != nil {
+			return fsm.None{}, err
+		}
 	}
 	DropImage(tx, r.ID)
 	return fsm.None{}, nil

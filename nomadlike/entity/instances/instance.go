@@ -7,7 +7,6 @@ import (
 	"maps"
 
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -278,12 +277,6 @@ func (i *Instance) Deleted() bool { return i.VM == VMDeleted }
 // Counts reports whether the instance takes of its project's quota: one that was deleted and may
 // yet be restored does not.
 func (i *Instance) Counts() bool { return i.VM != VMDeleted && i.VM != VMSoftDeleted }
-
-// HasShelvedImage reports whether the image of a shelved instance's disk still exists.
-func (i *Instance) HasShelvedImage(r state.Reader) bool {
-	img := images.GetImage(r, i.ShelvedImageID)
-	return img != nil && img.Status != images.ImageDeleted
-}
 
 // Copy returns a copy that may be changed: what is shared with the original (flavor's specs, image
 // properties, keys, hints, files) is only ever replaced as a whole, and metadata and tags are

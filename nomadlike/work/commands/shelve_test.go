@@ -94,6 +94,22 @@ func TestOffloadNeedsTheImage(t *testing.T) {
 	w.run(op.InstanceID, instances.OpUnshelve)
 }
 
+func TestImageStaysOnceAnOffloadHasBegun(t *testing.T) {
+	t.Parallel()
+	w, op := reach(t, instances.OpShelveOffload, 0)
+	image := instances.GetInstance(w.Store.Snapshot(), op.InstanceID).ShelvedImageID
+	deleteImage := func() error {
+		_, err := images.ImageDelete.Propose(t.Context(), w, &images.ImageDeleteRequest{ID: image})
+		return err
+	}
+	require.ErrorContains(t, deleteImage(), "only copy")
+	w.report(op.HostID, instances.Outcome{OperationID: op.ID, Step: op.Step, Attempt: 1, Generation: op.Generation,
+		Error: "half done"})
+	require.ErrorContains(t, deleteImage(), "only copy", "the failed offload may have removed the disk")
+	w.run(op.InstanceID, instances.OpShelveOffload)
+	require.ErrorContains(t, deleteImage(), "only copy")
+}
+
 func TestOffloadFromLostHostNeedsProof(t *testing.T) {
 	t.Parallel()
 	w, op := reach(t, instances.OpShelveOffload, 0)

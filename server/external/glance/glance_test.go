@@ -29,6 +29,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/external/glance"
@@ -395,6 +396,18 @@ func TestDeletedBackupsDoNotCount(t *testing.T) {
 	require.Nil(t, w.known("gone"))
 	require.NotNil(t, w.known(there))
 	require.NotNil(t, w.known("another's"))
+}
+
+func TestDeleteSparesTheOnlyDiskOfAnInstance(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	id := w.image(w.DemoToken(), raw, []byte("x"))
+	w.core.Write(func(tx *state.Txn) {
+		instances.PutInstance(tx, &instances.Instance{ID: "i", ProjectID: "p", VM: instances.VMShelvedOffloaded,
+			ShelvedImageID: structs.ImageID(id)})
+	})
+	require.ErrorContains(t, w.images.Delete(t.Context(), withToken(w.DemoToken()), id), "only copy")
+	w.ask(200, w.DemoToken(), http.MethodGet, "/v2/images/"+id, "", "")
 }
 
 // TestKeeper: images deleted in the state are deleted in Glance, too. Unused images are only

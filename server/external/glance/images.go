@@ -1,6 +1,7 @@
 package glance
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/image"
@@ -202,9 +204,16 @@ func (c *Images) ChangeProperties(ctx context.Context, caller policy.Caller, id 
 
 // Delete implements compute.Images.
 func (c *Images) Delete(ctx context.Context, caller policy.Caller, id string) error {
-	err := c.call(ctx, c.callerSession(caller), http.MethodDelete, path(structs.ImageID(strings.ToLower(id))), nil,
-		nil,
-		nil)
+	imageID := structs.ImageID(strings.ToLower(id))
+	rd, err := c.core.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if conflict := instances.CheckImageDelete(rd, imageID); conflict != nil {
+		_, hidden := c.find(ctx, caller, id) // the conflict names an instance
+		return cmp.Or(hidden, conflict)
+	}
+	err = c.call(ctx, c.callerSession(caller), http.MethodDelete, path(imageID), nil, nil, nil)
 	if structs.IsKind(err, structs.KindNotFound) {
 		return errNoImage
 	}

@@ -1,0 +1,45 @@
+package instances
+
+import (
+	"math"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+func init() {
+	images.OnDelete(func(r state.Reader, id structs.ImageID) error {
+		if !settings.Reached(r, fsm.FormatVersions) {
+			return nil
+		}
+		return CheckImageDelete(r, id)
+	})
+}
+
+// HasShelvedImage reports whether the image of a shelved instance's disk still exists.
+func (i *Instance) HasShelvedImage(r state.Reader) bool {
+	img := images.GetImage(r, i.ShelvedImageID)
+	return img != nil && img.Status != images.ImageDeleted
+}
+
+// CheckImageDelete returns an error of KindConflict if an image may be the only copy of an instance's disk.
+func CheckImageDelete(r state.Reader, id structs.ImageID) error {
+	// An unshelve that breaks leaves its instance in VMError, with the image.
+	for _, vm := range []VMState{VMShelved, VMShelvedOffloaded, VMError} {
+		for ins := range InstancesInState(r, vm, "", math.MaxInt64) {
+			if ins.ShelvedImageID == id && !ins.keepsShelvedGuest(r) {
+				return structs.Errorf(structs.KindConflict, "Image %s is the only copy of the disk of the shelved "+
+					"instance %s. Unshelve or delete that instance, which removes the image too.", id, ins.ID)
+			}
+		}
+	}
+	return nil
+}
+
+// keepsShelvedGuest reports whether a host is known to have the guest, and no operation can remove it.
+func (i *Instance) keepsShelvedGuest(r state.Reader) bool {
+	return i.VM == VMShelved && i.OperationID == "" && i.PresenceOn(r, i.HostID) == Present
+}

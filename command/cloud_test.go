@@ -51,6 +51,7 @@ import (
 type testCloud struct {
 	t        *testing.T
 	url      string
+	uiDir    string // has no dashboard until a test writes index.html
 	core     *coretest.Core
 	jobs     *job.Service
 	hosts    *maintenance.Service
@@ -139,8 +140,9 @@ func (c *testCloud) handler(changes ...func(*compute.Options)) http.Handler {
 		Jobs: c.jobs, Maintenance: c.hosts})...)
 	handler, err := httpapi.NewHandler(c.core, services, httpapi.Options{Auth: auth})
 	require.NoError(c.t, err)
-	handler = ui.New(ui.Options{API: handler, Tokens: auth, Codes: auth, SessionTTL: 12 * time.Hour, Logger: c.logger},
-		handler)
+	c.uiDir = c.t.TempDir()
+	handler = ui.New(ui.Options{API: handler, Tokens: auth, Codes: auth, SessionTTL: 12 * time.Hour, Logger: c.logger,
+		Dir: c.uiDir}, handler)
 	return console.Handler(echoingGuests{c.core}, console.Options{MaxPerServer: 10, MaxPerProject: 10,
 		Logger: c.logger}, handler)
 }

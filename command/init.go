@@ -144,7 +144,7 @@ func sayNext(s *session, conf *config.Config) {
 	if conf.Client.Enabled {
 		fmt.Fprintf(s.Out, "Boot Debian and log in (ssh-keygen -t ed25519 makes a key):\n\n%s\n", agent.FirstInstance())
 	}
-	if conf.Server.UI.Enabled {
+	if agent.HasDashboard(&conf.Server) {
 		fmt.Fprintf(s.Out, "The dashboard is at %s/ui. For a link that logs in:\n\n  kilonova ui\n\n",
 			apiURL(conf, conf.HTTP.Advertise))
 	}

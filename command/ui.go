@@ -73,6 +73,12 @@ func dashboardLink(ctx context.Context, s *session) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	// Other errors show in the next request.
+	_, err = c.provider.Request(ctx, http.MethodGet, root+"/ui/", &gophercloud.RequestOpts{})
+	if cloud.IsStatus(err, http.StatusNotImplemented) {
+		return "", fmt.Errorf("%s lacks the files of the dashboard (want a server from a package or from `make build`)",
+			root)
+	}
 	var link struct{ Path string }
 	request := &gophercloud.RequestOpts{JSONResponse: &link, OkCodes: []int{http.StatusCreated}}
 	// Credentials get a longer session than the token, but go only to the server that has seen them.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,12 @@ import (
 func TestUIPrintsALinkThatLogsInOnce(t *testing.T) {
 	c := newCloud(t)
 	c.login()
+	unbuilt := run(t, "ui")
+	require.Equal(t, ExitFailed, unbuilt.code)
+	require.Empty(t, unbuilt.out)
+	require.Contains(t, unbuilt.err, "lacks the files of the dashboard")
+
+	require.NoError(t, os.WriteFile(filepath.Join(c.uiDir, "index.html"), nil, 0o600))
 	lasts := func() time.Duration {
 		r := run(t, "ui")
 		require.Equal(t, ExitDone, r.code, r.err)

@@ -25,7 +25,7 @@ func withIndex(s *config.Server, next http.Handler) http.Handler {
 	add(true, "kilonova", "/v1")
 	add(s.ServesEC2(), "ec2", "/")
 	add(s.ServesS3(), "s3", "/")
-	add(s.UI.Enabled, "dashboard", "/ui/")
+	add(HasDashboard(s), "dashboard", "/ui/")
 	if s.ServesEC2() || s.ServesS3() {
 		index.AWSRegion = s.AWSRegion
 	}

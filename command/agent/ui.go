@@ -3,6 +3,7 @@ package agent
 import (
 	"net/http"
 
+	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/keystone"
@@ -43,9 +44,12 @@ func otherRegions(st state.Reader, own ui.Services) (all []ui.Region) {
 	return all
 }
 
+// HasDashboard reports whether a link to the dashboard of a server with this binary would work.
+func HasDashboard(s *config.Server) bool { return s.UI.Enabled && ui.Built(s.UI.Dir) }
+
 // dashboardBanner returns the lines of a development agent's banner that lead to the dashboard.
 func (a *agent) dashboardBanner() string {
-	if a.http == nil || a.http.dashboard == nil || a.config.Server.Identity.Keystone.AuthURL != "" {
+	if a.http == nil || !HasDashboard(&a.config.Server) || a.config.Server.Identity.Keystone.AuthURL != "" {
 		return ""
 	}
 	return "The dashboard (this link logs in once; then use admin or demo with the password " + devPassword +

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -37,6 +38,7 @@ func TestBannerHasALinkToTheDashboard(t *testing.T) {
 	t.Parallel()
 	dir := configtest.FixtureDir(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "from-disk.js"), nil, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "index.html"), nil, 0o600))
 	set, flags := config.NewFlagSet()
 	require.NoError(t, set.Parse([]string{"-dev", "-driver", "fake", "-hosts", "0", "-data-dir",
 		filepath.Join(dir, "data"), "-ui-dir", dir, "-log-level", "error",
@@ -63,4 +65,15 @@ func TestBannerHasALinkToTheDashboard(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, response.Body.Close())
 	require.Contains(t, response.Header.Get("Content-Type"), "text/javascript")
+}
+
+func TestNoLinkToADashboardThatIsNotBuilt(t *testing.T) {
+	t.Parallel()
+	a := &agent{config: &config.Config{}, http: &httpServer{}}
+	a.config.Server.UI = config.UI{Enabled: true, Dir: t.TempDir()}
+	require.Empty(t, a.dashboardBanner())
+	index := httptest.NewRecorder()
+	withIndex(&a.config.Server, nil).ServeHTTP(index, httptest.NewRequest(http.MethodGet, "/", nil))
+	require.Contains(t, index.Body.String(), "/v1")
+	require.NotContains(t, index.Body.String(), "/ui")
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"os"
 	"path"
 	"regexp"
 	"strings"
@@ -21,9 +22,19 @@ import (
 //go:embed all:dist
 var dist embed.FS
 
-func built() fs.FS {
+// filesIn returns the files in Options.Dir, or the built-in ones if it is "".
+func filesIn(dir string) fs.FS {
+	if dir != "" {
+		return os.DirFS(dir)
+	}
 	files, _ := fs.Sub(dist, "dist") // fails only for an invalid path
 	return files
+}
+
+// Built reports whether a handler with dir as Options.Dir has the dashboard. A binary of `go install` lacks it.
+func Built(dir string) bool {
+	_, err := fs.Stat(filesIn(dir), "index.html")
+	return err == nil
 }
 
 const (

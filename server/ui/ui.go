@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -77,11 +76,7 @@ type Handler struct {
 
 // New returns a handler that passes requests for other paths to next.
 func New(o Options, next http.Handler) *Handler {
-	h := &Handler{o: o, next: next, files: built()}
-	if o.Dir != "" {
-		h.files = os.DirFS(o.Dir)
-	}
-	return h
+	return &Handler{o: o, next: next, files: filesIn(o.Dir)}
 }
 
 // ServeHTTP implements http.Handler.

@@ -14,8 +14,9 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
 
 MODULE  := github.com/kilonova-cloud/kilonova
-COMMIT  := $(shell git describe --always --dirty=+changes --exclude='*' 2>/dev/null)
-DATE    := $(shell git log -1 --format=%cI 2>/dev/null)
+# Both have the same form in each clone, so that a commit always gives the same binary.
+COMMIT  := $(shell git describe --always --abbrev=12 --dirty=+changes --exclude='*' 2>/dev/null)
+DATE    := $(shell TZ=UTC git log -1 --format=%cd --date=format-local:%FT%TZ 2>/dev/null)
 LDFLAGS := -s -w -X $(MODULE)/version.Commit=$(COMMIT) -X $(MODULE)/version.Date=$(DATE)
 
 # Packages whose tests run other projects' services.
@@ -56,6 +57,10 @@ TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 .PHONY: package
 package: console ## Build packages, archives and SHA256SUMS in build/package (TARGETS=linux/amd64)
 	NFPM=$(NFPM) LDFLAGS='$(LDFLAGS)' scripts/package build/package $(TARGETS)
+
+.PHONY: release
+release: ## Build and sign a release in build/release (KEY=FINGERPRINT; after make suites)
+	@scripts/release build/release "$${KEY-}" $(TARGETS)
 
 .PHONY: windows
 windows: ## Build bin/kilonova.exe

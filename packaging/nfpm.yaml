@@ -51,6 +51,9 @@ scripts:
   preremove: scripts/preremove
   postremove: scripts/postremove
 
+rpm:
+  buildhost: localhost # the default, the machine's name, would make each builder's package another one
+
 # The driver has guests on amd64 only, so scripts/package leaves the recommendations out elsewhere.
 overrides:
   deb:

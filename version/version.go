@@ -7,12 +7,13 @@ import (
 	"strings"
 )
 
-// These are set by the linker: -X github.com/kilonova-cloud/kilonova/version.Commit=...
+// Packages and manual take their version from this file, too: see scripts/version.
+// The linker sets Commit and Date: -X github.com/kilonova-cloud/kilonova/version.Commit=...
 var (
 	// Version is the release, or the next one for a prerelease.
-	Version = "0.1.0"
+	Version = "0.2.0"
 	// Prerelease is "" for a release.
-	Prerelease = "dev"
+	Prerelease = ""
 	// Commit is the git commit. If it is empty, Get uses the one that the Go toolchain recorded.
 	Commit = ""
 	// Date is the time of the commit in RFC 3339.
@@ -53,7 +54,7 @@ func Get() Info {
 	return info
 }
 
-// Number returns the semantic version, for example 0.1.0-dev.
+// Number returns the semantic version, for example 1.2.0 or 1.3.0-dev.
 func Number() string {
 	if Prerelease == "" {
 		return Version

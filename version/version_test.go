@@ -17,5 +17,5 @@ func TestString(t *testing.T) {
 func TestGetSaysWhatItRunsOn(t *testing.T) {
 	require.Contains(t, Get().Go, "go1")
 	require.Contains(t, Get().Platform, "/")
-	require.Equal(t, Version+"-"+Prerelease, Number())
+	require.Contains(t, Get().String(), "Kilonova "+Number()+" (")
 }

@@ -1,11 +1,13 @@
 package docs
 
 import (
+	"bytes"
 	"io/fs"
 	"net/url"
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -13,6 +15,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/version"
 )
 
 // TestSite builds the site, and follows each link that stays within it.
@@ -27,6 +30,10 @@ func TestSite(t *testing.T) {
 	index, err := fs.ReadFile(site, "search/search_index.json")
 	require.NoError(t, err)
 	require.Contains(t, string(index), "bridge_mappings")
+	assert.False(t, bytes.Contains(index, []byte("```")), "a code block is not rendered (want it indented by 4 spaces)")
+	first, err := fs.ReadFile(site, "index.html")
+	require.NoError(t, err)
+	require.Contains(t, string(first), "Kilonova "+version.Number()+"<")
 
 	targets, links := map[string]bool{}, map[string]string{}
 	require.NoError(t, fs.WalkDir(site, ".", func(file string, _ fs.DirEntry, err error) error {
@@ -58,4 +65,11 @@ func TestSite(t *testing.T) {
 	for link, from := range links {
 		assert.True(t, targets[link], "%s links to %s, which does not exist", from, link)
 	}
+}
+
+func TestChangelogBeginsWithTheVersion(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../CHANGELOG.md")
+	require.NoError(t, err)
+	require.Equal(t, "## "+version.Version, string(regexp.MustCompile(`(?m)^## \S+`).Find(text)))
 }

@@ -17,6 +17,7 @@ var errUsage = errors.New(`want one of these commands:
   rest [ARGS]      run the end-to-end tests that belong to no suite
   outdated         run the outdated suites
   ci SECONDS       run those for CI, which has begun so many seconds ago
+  require          fail unless each suite has passed on the present sources
   status           print the last pass of each suite`)
 
 // checkout is a clone of the repository.
@@ -62,6 +63,8 @@ func (c *checkout) command(args ...string) error {
 			return errUsage
 		}
 		return c.runOutdated(inCI(time.Now().Add(-time.Duration(seconds) * time.Second)))
+	case verb == "require" && len(args) == 0:
+		return c.requireCurrent()
 	case verb == "status" && len(args) == 0:
 		return c.report()
 	}

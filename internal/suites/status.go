@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -101,6 +102,22 @@ func (c *checkout) report() error {
 		}
 	}
 	return err
+}
+
+// requireCurrent returns an error that names the outdated suites.
+func (c *checkout) requireCurrent() error {
+	all, err := c.statuses()
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, s := range slices.DeleteFunc(all, status.current) {
+		names = append(names, s.name)
+	}
+	if len(names) > 0 {
+		return fmt.Errorf("outdated: %s (want `make suites`, and a commit of %s)", strings.Join(names, " "), recordFile)
+	}
+	return nil
 }
 
 // runOutdated runs the outdated suites that choose accepts. One that fails does not stop the others.

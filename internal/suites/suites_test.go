@@ -83,6 +83,16 @@ func TestCIRunsChangedSuitesAndFillsItsTimeWithOthers(t *testing.T) {
 	require.Error(t, l.expect("b a", "ci", early), "a failure on the same sources cancels the pass")
 }
 
+func TestReleaseNeedsEachSuiteOnThePresentSources(t *testing.T) {
+	l := newLab(t, simple("a", fromTheStart), simple("b", byHand))
+	require.NoError(t, l.expect("a", "run", "a"))
+	require.ErrorContains(t, l.expect("", "require"), "outdated: b (")
+	require.NoError(t, l.expect("b", "outdated"))
+	require.NoError(t, l.expect("", "require"))
+	l.write("other", "code")
+	require.ErrorContains(t, l.expect("", "require"), "outdated: a b (")
+}
+
 func TestOldestPassComesFirst(t *testing.T) {
 	l := newLab(t, simple("a", fromTheStart), simple("b", fromTheStart))
 	l.write(recordFile, "\ufeff"+`{"suite":"a","passed":{"date":"2026-02-01"}}`+"\r\n\r\n"+

@@ -148,7 +148,7 @@ var table = []suite{
 	{
 		name: "host", when: byHand, estimate: 2 * time.Hour,
 		own: "e2e/host packaging command/setup command/agent/hostcheck command/agent/firewall scripts/package " +
-			"scripts/host-image scripts/debian-guest",
+			"scripts/release scripts/components scripts/host-image scripts/debian-guest",
 		setup: []string{
 			"scripts/deps/install long",
 			"make --no-print-directory guest-image build/released/kilonova package TARGETS=linux/amd64",

@@ -33,11 +33,7 @@ func newGuide(t *testing.T, heading string) *guide {
 	g, _ := startGuide(t, fleetSpec{clients: 1, lease: time.Minute,
 		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
 		clientFile:  func(int) string { return "" }})
-	for i, part := range strings.Split(section, "```\n") {
-		if i%2 == 1 {
-			g.blocks = append(g.blocks, part)
-		}
-	}
+	g.blocks = inputBlocks(section)
 	return g
 }
 

@@ -24,16 +24,25 @@ import (
 )
 
 // codeBlocks returns the code blocks between a heading of a page and the next heading.
-func codeBlocks(t *testing.T, page, heading string) (blocks []string) {
+func codeBlocks(t *testing.T, page, heading string) []string {
 	text, err := os.ReadFile("../" + page)
 	require.NoError(t, err)
 	_, section, found := strings.Cut(string(text), "## "+heading+"\n")
 	require.True(t, found, heading)
 	section, _, _ = strings.Cut(section, "\n##")
-	for i, part := range strings.Split(section, "```") {
-		if _, code, _ := strings.Cut(part, "\n"); i%2 == 1 {
-			blocks = append(blocks, code)
+	return inputBlocks(section)
+}
+
+// inputBlocks returns the code blocks of Markdown text, without the indentation of a list. It skips
+// blocks of the language "console", which show output.
+func inputBlocks(text string) (blocks []string) {
+	for i, part := range strings.Split(text, "```") {
+		language, code, _ := strings.Cut(part, "\n")
+		if i%2 == 0 || language == "console" {
+			continue
 		}
+		indent := code[strings.LastIndex(code, "\n")+1:] // that of the closing fence
+		blocks = append(blocks, strings.ReplaceAll("\n"+code, "\n"+indent, "\n")[1:])
 	}
 	return blocks
 }

@@ -1,7 +1,6 @@
 package libvirt
 
 import (
-	"context"
 	"os"
 	"sync"
 	"time"
@@ -43,7 +42,7 @@ func (h *host) watchEvents() {
 // the stream before it tells libvirtd, and an event in between blocks its reader for good.
 func (h *host) watchSession(s *session) error {
 	stream, err := call(h.ctx, h.link, "subscribe to libvirt's events", func(*session) (<-chan any, error) {
-		return s.SubscribeEvents(context.Background(), golibvirt.DomainEventIDLifecycle, nil)
+		return s.subscribe()
 	})
 	if err != nil {
 		s.drop()

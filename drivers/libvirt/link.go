@@ -21,6 +21,8 @@ const (
 	slowTimeout = 10 * time.Minute
 	// slowCalls is how many of them run at a time; one less than libvirtd takes.
 	slowCalls = 4
+	// subscribeGrace is how long the end of a connection waits for the answer to a subscription.
+	subscribeGrace = 3 * time.Second
 )
 
 // errNoHandshake says that something listens on the socket and does not speak.
@@ -59,6 +61,22 @@ type session struct {
 	*golibvirt.Libvirt
 	conn   *watchedConn
 	socket string
+	// subscribing has a token while a subscription awaits its answer. libvirtd 9 can crash if the
+	// connection ends meanwhile: it frees the list of callbacks while another thread adds to it.
+	subscribing chan struct{}
+}
+
+func newSession(raw net.Conn, socket string) *session {
+	conn := &watchedConn{Conn: raw, over: make(chan struct{})}
+	return &session{Libvirt: golibvirt.NewWithDialer(conn), conn: conn, socket: socket,
+		subscribing: make(chan struct{}, 1)}
+}
+
+// subscribe returns the lifecycle events of all domains.
+func (s *session) subscribe() (<-chan any, error) {
+	s.subscribing <- struct{}{}
+	defer func() { <-s.subscribing }()
+	return s.SubscribeEvents(context.Background(), golibvirt.DomainEventIDLifecycle, nil)
 }
 
 // watchedConn tells when it is over, by either side's doing. go-libvirt's own Disconnected is not
@@ -101,6 +119,12 @@ func (s *session) alive() bool {
 // drop ends the connection; every call that waits on it returns. go-libvirt's Disconnect is no use
 // for that: it asks libvirtd first, and a hung one never answers.
 func (s *session) drop() {
+	select {
+	case s.subscribing <- struct{}{}:
+		defer func() { <-s.subscribing }()
+	case <-s.over():
+	case <-time.After(subscribeGrace):
+	}
 	// The error of closing a connection that is given up says nothing.
 	_ = s.conn.Close()
 }
@@ -190,8 +214,7 @@ func dial(sockets []string, uri string, timeout time.Duration) (*session, error)
 	if err != nil {
 		return nil, err
 	}
-	conn := &watchedConn{Conn: raw, over: make(chan struct{})}
-	s := &session{Libvirt: golibvirt.NewWithDialer(conn), conn: conn, socket: sockets[0]}
+	s := newSession(raw, sockets[0])
 	var late atomic.Bool
 	timer := time.AfterFunc(timeout, func() {
 		late.Store(true)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -179,4 +180,20 @@ func TestCloseLeavesNothingRunning(t *testing.T) {
 	_, open := <-events
 	require.False(t, open)
 	goleak.VerifyNone(t, before)
+}
+
+func TestDropWaitsForASubscription(t *testing.T) {
+	t.Parallel()
+	for _, answer := range []time.Duration{time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			conn, _ := net.Pipe()
+			s := newSession(conn, "pipe")
+			s.subscribing <- struct{}{}
+			defer time.AfterFunc(answer, func() { <-s.subscribing }).Stop()
+			began := time.Now()
+			s.drop()
+			require.Equal(t, min(answer, subscribeGrace), time.Since(began))
+			require.False(t, s.alive())
+		})
+	}
 }

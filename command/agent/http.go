@@ -117,7 +117,7 @@ func (a *agent) serveHTTP(ctx context.Context) error {
 
 var httpProtocols = []string{"http/1.1"}
 
-// loadTLS reads the certificate, and the CA if clients need a certificate, for new connections.
+// loadTLS reads the certificates, and the CA if clients need a certificate, for new connections.
 // After an error it keeps the old ones.
 func (h *httpServer) loadTLS(t config.TLS) error {
 	cert, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
@@ -125,6 +125,19 @@ func (h *httpServer) loadTLS(t config.TLS) error {
 		return fmt.Errorf("HTTP: %w", err)
 	}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: httpProtocols, Certificates: []tls.Certificate{cert}}
+	if t.PublicCertFile != "" {
+		public, err := tls.LoadX509KeyPair(t.PublicCertFile, t.PublicKeyFile)
+		if err != nil {
+			return fmt.Errorf("HTTP: %w", err)
+		}
+		// Clients that use an IP address send no name, so they keep the certificate that they trust.
+		cfg.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			if public.Leaf.VerifyHostname(hello.ServerName) == nil {
+				return &public, nil
+			}
+			return &cert, nil
+		}
+	}
 	if t.VerifyHTTPSClient {
 		pem, err := os.ReadFile(t.CAFile)
 		if err != nil {

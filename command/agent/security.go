@@ -203,6 +203,19 @@ func (a *agent) httpsFiles(t config.TLS) config.TLS {
 	return t
 }
 
+// firstToExpire returns the file of the HTTPS certificate that the metric and the warnings are about.
+func firstToExpire(t config.TLS) string {
+	public, err := ca.ReadCertificate(t.PublicCertFile)
+	if err != nil { // the setting is empty: loadTLS has refused a bad file
+		return t.CertFile
+	}
+	usual, err := ca.ReadCertificate(t.CertFile)
+	if err == nil && usual.NotAfter.Before(public.NotAfter) {
+		return t.CertFile
+	}
+	return t.PublicCertFile
+}
+
 // loadCertificates reads the files for new connections, and keeps t for reloadRenewed. The caller
 // holds certMu.
 func (a *agent) loadCertificates(t config.TLS) error {
@@ -211,7 +224,7 @@ func (a *agent) loadCertificates(t config.TLS) error {
 		if err := a.http.loadTLS(f); err != nil {
 			return err
 		}
-		if err := a.member.Watch(membership.CertHTTP, f.CertFile); err != nil {
+		if err := a.member.Watch(membership.CertHTTP, firstToExpire(f)); err != nil {
 			return err
 		}
 	}

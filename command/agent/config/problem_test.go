@@ -262,6 +262,12 @@ var refusals = []struct {
 			`9,2: tls.cert_file: DIR/ca.pem and DIR/agent-key.pem: tls: private key does not match public key`,
 			`8,2: tls.ca_file: DIR/acme: no certificate found (want CA certificates in PEM)`,
 		}},
+	{"public certificate without a key", serverBase + `tls { public_cert_file = "DIR/agent.pem" }`,
+		[]string{"incomplete certificate"}},
+	{"public certificate with another key", serverBase + "tls {\n public_cert_file = \"DIR/ca.pem\"\n" +
+		"public_key_file = \"DIR/agent-key.pem\"\n}", []string{"private key does not match"}},
+	{"public certificate without HTTPS", serverBase + "tls {\n http = false\n public_cert_file = \"DIR/agent.pem\"\n" +
+		"public_key_file = \"DIR/agent-key.pem\"\n}", []string{"has no effect without tls.http"}},
 	{"damaged join token without a role", "data_dir = \"DIR/data\"\njoin_token = \"x\"", []string{
 		`2,1: join_token: invalid join token (want the whole line that ` + "`kilonova join-token create` prints)",
 	}},

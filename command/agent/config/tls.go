@@ -34,6 +34,11 @@ type TLS struct {
 	CertFile string `hcl:"cert_file,optional" reload:"true"`
 	// Absolute path of the certificate's key in PEM. Required with `cert_file`.
 	KeyFile string `hcl:"key_file,optional" reload:"true"`
+	// Absolute path of a [second certificate](api-address.md#a-certificate-that-browsers-trust)
+	// in PEM, for HTTPS clients that ask for one of its DNS names. All others get the usual one.
+	PublicCertFile string `hcl:"public_cert_file,optional" reload:"true"`
+	// Absolute path of that certificate's key in PEM. Required with `public_cert_file`.
+	PublicKeyFile string `hcl:"public_key_file,optional" reload:"true"`
 	// Require HTTPS clients to have a certificate of the CA.
 	VerifyHTTPSClient bool `hcl:"verify_https_client,optional"`
 	// Require the certificate of a server to have the name `server.REGION.kilonova`, so that nobody
@@ -67,6 +72,29 @@ func (r *resolver) tls() {
 	}
 	if ca {
 		r.caFile("tls.ca_file", t.CAFile, true)
+	}
+	r.publicCertificate()
+}
+
+func (r *resolver) publicCertificate() {
+	const path = "tls.public_cert_file"
+	t := &r.config.TLS
+	if (t.PublicCertFile == "") != (t.PublicKeyFile == "") {
+		r.errorf(path, "incomplete certificate (want both public_cert_file and public_key_file)")
+		return
+	}
+	if !r.tlsFile(path, t.PublicCertFile, false) || !r.tlsFile("tls.public_key_file", t.PublicKeyFile, false) {
+		return
+	}
+	pair, err := tls.LoadX509KeyPair(t.PublicCertFile, t.PublicKeyFile)
+	switch {
+	case err != nil:
+		r.errorf(path, "%s and %s: %v (want a certificate and its own key, both in PEM)", t.PublicCertFile,
+			t.PublicKeyFile, err)
+	case !t.HTTP:
+		r.errorf(path, "has no effect without tls.http = true")
+	case len(pair.Leaf.DNSNames) == 0:
+		r.errorf(path, "%s has no DNS name (want tls.cert_file for a certificate of IP addresses)", t.PublicCertFile)
 	}
 }
 

@@ -487,6 +487,8 @@ tls {
   ca_file                = "DIR/ca.pem"
   cert_file              = "DIR/agent.pem"
   key_file               = "DIR/agent-key.pem"
+  public_cert_file       = "DIR/agent.pem"
+  public_key_file        = "DIR/agent-key.pem"
   verify_https_client    = true
   verify_server_hostname = false
 }

@@ -266,6 +266,13 @@ func TestOpenrcRoundTrip(t *testing.T) {
 		[]byte("clouds:\n  c:\n    cacert: "+caFixture(t)+"\n    auth: {auth_url: '"+c.url+
 			"/identity/v3', username: u}\n"), 0o600))
 	require.Contains(t, run(t, "openrc", "-cloud", "c").out, "export OS_CACERT=")
+
+	r = run(t, "openrc", "-cloud", "c", "-public-url", "https://cloud.example.com:4746/")
+	require.Contains(t, r.out, "export OS_AUTH_URL='https://cloud.example.com:4746/identity/v3'\n")
+	require.NotContains(t, r.out, "OS_CACERT")
+	for _, invalid := range []string{"cloud.example.com", "http://cloud.example.com", "https://a/identity/v3"} {
+		require.Equal(t, 2, run(t, "openrc", "-public-url", invalid).code, invalid)
+	}
 }
 
 func caFixture(t *testing.T) string {

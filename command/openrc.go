@@ -3,26 +3,41 @@ package command
 import (
 	"cmp"
 	"context"
+	"flag"
 	"io"
+	"net/url"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api/cloud"
 )
 
 func init() {
 	register(func() *definition {
+		var public string
 		return &definition{
 			group: groupUse,
 			name:  "openrc", usage: "[options]", synopsis: "Print credentials as an openrc file", agent: true,
 			prose: "Prints the credentials that this program uses, including the password, as shell commands. " +
 				"They are for tools that read OS_ variables but not clouds.yaml:\n\n    eval \"$(kilonova " +
 				"openrc -cloud=NAME)\"",
+			flags: func(set *flag.FlagSet) {
+				set.StringVar(&public, "public-url", "", "Print them for another machine, which reaches the cloud at "+
+					"this `URL` and trusts its certificate without a CA file")
+			},
 			run: func(ctx context.Context, s *session, _ []string) error {
+				if public != "" && !isHTTPSOrigin(public) {
+					return usagef("invalid -public-url %q (want for example https://cloud.example.com:4746)", public)
+				}
 				l, err := s.login(ctx)
 				if err != nil {
 					return err
 				}
 				if l.Auth.IdentityEndpoint, err = l.AuthURL(); err != nil {
 					return addressUsage(err)
+				}
+				if public != "" {
+					l.Auth.IdentityEndpoint = strings.TrimSuffix(public, "/") + "/identity/v3"
+					l.CAFile = ""
 				}
 				l.Endpoint.Region = cmp.Or(s.general.options().NamedRegion(), l.Endpoint.Region)
 				if err := s.protectOutput(); err != nil {
@@ -33,6 +48,11 @@ func init() {
 			},
 		}
 	})
+}
+
+func isHTTPSOrigin(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && strings.TrimSuffix(text, "/") == "https://"+u.Host
 }
 
 func loginVariables(l *cloud.Login) [][2]string {

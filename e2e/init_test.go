@@ -16,7 +16,7 @@ import (
 // boxScript gives a process its own view of the system's directories, and keeps it until stdin ends.
 // Its arguments are an empty directory, the program, the stand-in for systemctl and a host name.
 const boxScript = `set -e
-mount -t tmpfs tmpfs "$0"
+mount -t tmpfs -o size=64g tmpfs "$0" # the check of free space must not depend on the memory
 cp "$1" "$2" "$0"
 for dir in /etc /usr /var/lib; do
 	mkdir -p "$0/upper$dir" "$0/work$dir"
@@ -36,28 +36,30 @@ exec cat`
 // box is a machine for init and join, with the fake driver and without systemd. e2e/host has real ones.
 type box struct {
 	t       *testing.T
+	name    string
 	pid     int
 	program string // where the user has put it
 }
 
-func (w *wire) newBox(number int) *box {
+func (w *wire) newBox(number int) *box { return w.newNamedBox(number, fmt.Sprint("box-", number)) }
+
+func (w *wire) newNamedBox(number int, name string) *box {
 	t, dir := w.t, w.t.TempDir()
 	bin, err := binary()
 	require.NoError(t, err)
 	systemctl, err := filepath.Abs("testdata/systemctl")
 	require.NoError(t, err)
 	cmd := exec.Command("nsenter", "--net=/run/netns/"+w.addHost(number), "unshare", "--mount", "--uts", "--pid",
-		"--fork", "--mount-proc", "--kill-child", "sh", "-c", boxScript, dir, bin, systemctl,
-		fmt.Sprint("box-", number))
+		"--fork", "--mount-proc", "--kill-child", "sh", "-c", boxScript, dir, bin, systemctl, name)
 	stdin, _ := cmd.StdinPipe()
 	stdout, _ := cmd.StdoutPipe()
 	cmd.Stderr = cmd.Stdout
 	require.NoError(t, cmd.Start())
-	b := &box{t, cmd.Process.Pid, filepath.Join(dir, filepath.Base(bin))}
+	b := &box{t, name, cmd.Process.Pid, filepath.Join(dir, filepath.Base(bin))}
 	t.Cleanup(func() {
 		if t.Failed() {
 			log, _ := b.try("tail -n 40 /run/agent.log")
-			t.Log(log)
+			t.Logf("---- log of %s\n%s", name, log)
 		}
 		_ = stdin.Close()
 		_ = cmd.Wait()

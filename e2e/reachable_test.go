@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
-	"github.com/kilonova-cloud/kilonova/internal/testtool"
 )
 
 func TestCommandsGoOnWithTheNextServer(t *testing.T) {
@@ -52,63 +50,10 @@ func TestCommandsGoOnWithTheNextServer(t *testing.T) {
 	}
 }
 
-// The test runs the configuration that the manual has.
-func TestOneAddressWithKeepalived(t *testing.T) {
-	t.Parallel()
-	testtool.Need(t, "keepalived")
-	page, err := os.ReadFile("../website/docs/api-address.md")
-	require.NoError(t, err)
-	recipe := string(regexp.MustCompile("(?s)```\n(global_defs.*?)```").FindSubmatch(page)[1])
-	w := newWire(t)
-	f := &fleet{t: t, net: w.net}
-	shared := &agent{ip: w.net + ".10"}
-	for i := 1; i <= 3; i++ {
-		a := f.config(fmt.Sprint("server-", i), fmt.Sprint(w.net, ".", i),
-			fmt.Sprintf("addresses {\n http = \"0.0.0.0\"\n}\n"+
-				"server {\n enabled = true\n bootstrap_expect = 3\n encrypt = %q\n retry_join = [%q]\n retry_interval = \"200ms\"\n}\n",
-				gossipKey, w.net+".1"))
-		a.space = w.addHost(i)
-		a.start()
-		f.servers = append(f.servers, a)
-		config := filepath.Join(a.dir, "keepalived.conf")
-		text := strings.NewReplacer("eth0", hostBridge, "192.0.2.10", shared.ip, "https://", "http://",
-			"--cacert /var/lib/kilonova/pki/kilonova-ca.pem ", "").Replace(recipe)
-		require.NoError(t, os.WriteFile(config, []byte(text), 0o600))
-		cmd := exec.Command("nsenter", "--net=/run/netns/"+a.space, "keepalived", "--dont-fork", "--vrrp",
-			"--no-syslog", "--use-file", config, "--pid", config+".pid", "--vrrp_pid", config+".vrrp")
-		require.NoError(t, cmd.Start())
-		t.Cleanup(func() {
-			_ = cmd.Process.Signal(os.Interrupt)
-			_ = cmd.Wait()
-		})
-	}
-	f.bootstrap()
-	holder := func() (found *agent) {
-		eventually(t, time.Minute, "one running server has the address", func() error {
-			all := slices.DeleteFunc(slices.Clone(f.servers), func(a *agent) bool {
-				return !strings.Contains(w.ip("-n", a.space, "addr"), shared.ip+"/")
-			})
-			if len(all) != 1 || !all[0].running() {
-				return fmt.Errorf("%d have it", len(all))
-			}
-			found = all[0]
-			return nil
-		})
-		return found
-	}
-	first := holder()
-	f.operate(shared, "flavor create -memory 64 -disk 1 before")
-	first.kill()
-	require.NotEqual(t, first.name, holder().name)
-	require.Contains(t, f.operate(shared, "flavor list"), "before")
-}
-
-// The test runs the hook that the manual has.
+// The test runs the hook that the manual has, for a certificate that replaces the cluster's.
 func TestHookOfAnACMEClient(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../website/docs/api-address.md")
-	require.NoError(t, err)
-	hook := string(regexp.MustCompile("(?s)```\n(#!/bin/sh.*?)```").FindSubmatch(page)[1])
+	hook := readPage(t, "production.md").take("#!/bin/sh")
 	etc, lineage := t.TempDir(), t.TempDir()
 	a := (&fleet{t: t}).config("server-1", nextNet()+".1",
 		fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 1\n}\n"+

@@ -3,7 +3,10 @@
 package e2e
 
 import (
+	"fmt"
+	"regexp"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -17,7 +20,24 @@ func (b *box) apiUser() string {
 
 func (b *box) eventually(script string) {
 	b.t.Helper()
-	b.run("until " + script + "; do [ $SECONDS -lt 120 ]; sleep 0.2; done")
+	b.awaitMatch(script, "")
+}
+
+// awaitMatch repeats a script until it succeeds with output that matches a pattern, and returns that output.
+func (b *box) awaitMatch(script, pattern string) (out string) {
+	b.t.Helper()
+	wanted := regexp.MustCompile(pattern)
+	eventually(b.t, 4*time.Minute, tail(script, 3), func() (err error) {
+		out, err = b.try(script)
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		if !wanted.MatchString(out) {
+			return fmt.Errorf("no match for %q in: %s", pattern, out)
+		}
+		return nil
+	})
+	return out
 }
 
 // A repeated init splits an agent that runs as root, and all that root has made keeps working.

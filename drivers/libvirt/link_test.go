@@ -94,7 +94,7 @@ func deafSession(t *testing.T, l *link) *session {
 	t.Helper()
 	ours, theirs := net.Pipe()
 	t.Cleanup(func() { require.NoError(t, theirs.Close()) })
-	s := &session{conn: &watchedConn{Conn: ours, over: make(chan struct{})}}
+	s := newSession(ours, "pipe")
 	l.current = s
 	return s
 }

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
-	"github.com/kilonova-cloud/kilonova/version"
+	program "github.com/kilonova-cloud/kilonova/version"
 )
 
 // TestSite builds the site, and follows each link that stays within it.

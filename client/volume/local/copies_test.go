@@ -3,6 +3,7 @@ package local
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -350,6 +351,23 @@ func TestDeletedSnapshotsFreeTheirSpace(t *testing.T) {
 	storetest.Expect(t, disk, 100*mib, 1)
 	l.checkCopies("", l.model.history())
 	require.Zero(t, l.reports.Load())
+}
+
+// An engine that aborts while it drains fails the snapshot or merge that has stopped it.
+func TestBusyEngineSurvivesTheRemovalOfAnExport(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, nil, "a", "b")
+	g := l.run("a")
+	for i := range 8 {
+		l.waitForWrites()
+		engine := l.daemon("a", engineDaemon)
+		for _, name := range []string{gatewayExport, string(l.ID)} {
+			require.NoError(t, engine.Call(t.Context(), "block-export-del", node{"id": exportID(name), "mode": "hard"}, nil))
+		}
+		require.NoError(t, engine.Call(t.Context(), "query-block-exports", nil, nil))
+		l.snapshot(structs.SnapshotID(fmt.Sprint("next-engine-", i)))
+	}
+	g.stop()
 }
 
 // An image that is too large for one round is sent once: no merge changes it between the rounds.

@@ -209,6 +209,9 @@ func (c *command) export(name, nodeName string, a access) {
 		"node-name": nodeName, "writable": a != readOnly, "writethrough": a == durable}
 	if c.threaded {
 		export["iothread"] = exportThread
+		// Otherwise the removal of one export moves the others to the main thread, which aborts QEMU 10 if
+		// they have busy clients.
+		export["fixed-iothread"] = true
 	}
 	c.add("export", export)
 }

@@ -140,6 +140,9 @@ e2e: build ## Test the built binary end to end, with one real guest and against 
 e2e-%: ## Run a suite, such as e2e-volumes, and record its pass (root; after make deps; ARGS='-run TestManaging')
 	$(SUITES) run $* $(ARGS)
 
+.PHONY: soak
+soak: e2e-soak ## Upgrade a cluster with real guests, then load and break it for an hour (root; ARGS='-soak 8h')
+
 .PHONY: suites
 suites: ## Run the outdated suites (hours; root; after make deps)
 	$(SUITES) $(if $(CI_SECONDS),ci $(CI_SECONDS),outdated)

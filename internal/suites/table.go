@@ -158,6 +158,12 @@ var table = []suite{
 		steps: []step{{name: "host", command: "go test ./e2e/host -tags e2e -count=1 -timeout 4h", tests: "^Test"}},
 	},
 	{
+		name: "soak", when: byHand, estimate: 80 * time.Minute,
+		own:   "e2e/soak_*",
+		setup: []string{build},
+		steps: []step{{name: "e2e", command: e2e + "-v -timeout 24h", tests: "^TestSoak"}},
+	},
+	{
 		name: "long", when: byHand, estimate: 4 * time.Hour,
 		own:   "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
 		setup: []string{build, "scripts/deps/install services", "scripts/deps/install long"},

@@ -1,0 +1,115 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// sample has the use of resources by "OWNER UNIT".
+type sample map[string]int
+
+// noise is the growth by unit that does not count as a leak, even if it is more than a tenth of the value.
+var noise = map[string]int{"heap-MiB": 4, "resident-MiB": 8, "goroutines": 10, "descriptors": 6, "disk-MiB": 16,
+	"files": 10}
+
+// measure samples the processes that have run since the upgrade, and the disks of all machines.
+func (s *soak) measure() sample {
+	number := func(pattern string, text []byte) int {
+		match := regexp.MustCompile(pattern).FindSubmatch(text)
+		require.NotNil(s.t, match, "%s in %s", pattern, text)
+		return must(strconv.Atoi(string(match[1])))
+	}
+	m := sample{}
+	server, host := s.servers[0], s.clients[0]
+	for name, pid := range map[string]int{"server": server.cmd.Process.Pid, "client": host.cmd.Process.Pid,
+		"driver": host.pluginPIDs()[0]} {
+		m[name+" descriptors"] = len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))))
+		m[name+" resident-MiB"] = number(`RssAnon:\s*(\d+)`, must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))) >> 10
+	}
+	hostPath := "hosts/" + s.line("host status -t {{.id}} "+host.name)
+	for name, path := range map[string]string{"server": "agent", "client": hostPath} {
+		url := server.url() + "/v1/" + path + "/pprof/"
+		stacks := must(s.cloud.send(http.MethodGet, url+"stacks", ""))
+		s.save(fmt.Sprint(name, "-", s.round, ".stacks"), stacks)
+		m[name+" goroutines"] = number(`total (\d+)`, stacks)
+		heap := s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
+		top := must(exec.Command("go", "tool", "pprof", "-top", "-unit=B", "-symbolize=none", heap).Output())
+		m[name+" heap-MiB"] = number(`of (\d+)B total`, top) >> 20
+	}
+	dirs := map[string][]string{"backups": {s.target}}
+	for _, a := range s.servers {
+		dirs["servers"] = append(dirs["servers"], a.dir)
+	}
+	for _, a := range s.clients {
+		dirs["hosts"] = append(dirs["hosts"], a.dir, a.state, a.virt.instances)
+	}
+	for name, paths := range dirs {
+		// Both fail if a file is deleted meanwhile, and still count the others.
+		sizes, _ := exec.Command("du", append([]string{"-amxc"}, paths...)...).Output()
+		files, _ := exec.Command("find", append(paths, "-xdev", "-not", "-type", "d")...).Output()
+		s.save(fmt.Sprint(name, "-", s.round, ".du"), sizes)
+		m[name+" disk-MiB"] = number(`(\d+)\ttotal\n$`, sizes)
+		m[name+" files"] = strings.Count(string(files), "\n")
+	}
+	return m
+}
+
+// soakResults keeps what explains a failure: the profiles and files of each round, and the logs.
+const soakResults = "../build/soak"
+
+func (s *soak) save(name string, data []byte) (path string) {
+	path = filepath.Join(soakResults, name)
+	require.NoError(s.t, os.MkdirAll(soakResults, 0o755))
+	require.NoError(s.t, os.WriteFile(path, data, 0o600))
+	return path
+}
+
+// levelsOff compares the lowest values of the middle and the last third of the samples. Caches fill in the first
+// third, and work in progress only adds to a value.
+func levelsOff(samples []sample) (growth error) {
+	third := len(samples) / 3
+	if third == 0 {
+		return fmt.Errorf("%d rounds show no trend (want a -soak that is long enough for 3)", len(samples))
+	}
+	for _, name := range slices.Sorted(maps.Keys(samples[0])) {
+		var values []int
+		for _, s := range samples {
+			values = append(values, s[name])
+		}
+		middle := slices.Min(values[third : len(values)-third])
+		last := slices.Min(values[len(values)-third:])
+		_, unit, _ := strings.Cut(name, " ")
+		if last > middle+max(middle/10, noise[unit]) {
+			growth = errors.Join(growth, fmt.Errorf("%s grows: %v", name, values))
+		}
+	}
+	return growth
+}
+
+func TestLevelsOff(t *testing.T) {
+	t.Parallel()
+	check := func(values ...int) error {
+		var samples []sample
+		for _, v := range values {
+			samples = append(samples, sample{"server goroutines": v})
+		}
+		return levelsOff(samples)
+	}
+	require.NoError(t, check(20, 60, 100, 100, 103, 180))
+	require.ErrorContains(t, check(100, 106, 112, 118, 124, 130), "server goroutines grows")
+	require.ErrorContains(t, check(100, 100), "no trend")
+}

@@ -275,5 +275,5 @@ func (d *diskLedger) requireBlocks(serial string, last int) {
 			"dd if=$disk bs=%d count=1 2>/dev/null | md5sum", deviceOf(serial), len(want)))
 		return err
 	})
-	require.Equal(d.t, fmt.Sprintf("%x  -", md5.Sum(want)), sum, "the volume %s has lost one of %d blocks", serial, last)
+	require.Equal(d.t, fmt.Sprintf("%x  -", md5.Sum(want)), sum, "%s has lost one of %d blocks", serial, last)
 }

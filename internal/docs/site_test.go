@@ -33,7 +33,7 @@ func TestSite(t *testing.T) {
 	assert.False(t, bytes.Contains(index, []byte("```")), "a code block is not rendered (want it indented by 4 spaces)")
 	first, err := fs.ReadFile(site, "index.html")
 	require.NoError(t, err)
-	require.Contains(t, string(first), "Kilonova "+version.Number()+"<")
+	require.Contains(t, string(first), "Kilonova "+program.Number()+"<")
 
 	targets, links := map[string]bool{}, map[string]string{}
 	require.NoError(t, fs.WalkDir(site, ".", func(file string, _ fs.DirEntry, err error) error {
@@ -71,5 +71,5 @@ func TestChangelogBeginsWithTheVersion(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	require.NoError(t, err)
-	require.Equal(t, "## "+version.Version, string(regexp.MustCompile(`(?m)^## \S+`).Find(text)))
+	require.Equal(t, "## "+program.Version, string(regexp.MustCompile(`(?m)^## \S+`).Find(text)))
 }

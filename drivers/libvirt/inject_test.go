@@ -87,10 +87,7 @@ func TestInjectionWithGuestfs(t *testing.T) {
 	l := (&login{t: t, id: spec.InstanceID}).reconnect(h.Driver)
 	defer l.close()
 	waitConsole(t, h.Driver, spec.InstanceID, " login: ", 1)
-	l.enter("root")
-	waitConsole(t, h.Driver, spec.InstanceID, "Password: ", 1)
-	l.enter(spec.AdminPassword)
-	waitConsole(t, h.Driver, spec.InstanceID, "built-in shell", 1)
+	l.answerPrompts(spec.AdminPassword)
 	l.run(`cat ~/.ssh/authorized_keys /etc/network/interfaces /odd/a*; stat -c '%a %s %n' /odd/*`)
 	for _, want := range []string{"AAAA injected", "eth0 inet static", "odd text", `600 14 /odd/a "b" | c`,
 		"600 100000 /odd/large", "600 0 /odd/empty"} {

@@ -381,13 +381,32 @@ func logIn(t testing.TB, d *Driver, id string) *login {
 		}
 		return "the console has no login prompt"
 	})
-	prompts := strings.Count(console(t, d, id), "Password: ")
-	shells := strings.Count(console(t, d, id), "built-in shell")
-	l.enter("root")
-	waitConsole(t, d, id, "Password: ", prompts+1)
-	l.enter("kilonova")
-	waitConsole(t, d, id, "built-in shell", shells+1)
+	l.answerPrompts("kilonova")
 	return l
+}
+
+// answerPrompts logs in as root. A slow guest can lose what is typed just after a prompt, so an answer
+// without an effect is repeated.
+func (l *login) answerPrompts(password string) {
+	l.t.Helper()
+	shells := strings.Count(console(l.t, l.d, l.id), "built-in shell")
+	answered := -1 // position of the prompt
+	var at time.Time
+	eventually(l.t, bootTime, func() string {
+		text := console(l.t, l.d, l.id)
+		if strings.Count(text, "built-in shell") > shells {
+			return ""
+		}
+		prompt, answer := strings.LastIndex(text, " login: "), "root"
+		if i := strings.LastIndex(text, "Password: "); i > prompt {
+			prompt, answer = i, password
+		}
+		if prompt != answered || time.Since(at) > 15*time.Second {
+			l.enter(answer)
+			answered, at = prompt, time.Now()
+		}
+		return "the console has no shell:\n" + text
+	})
 }
 
 // reconnect opens the console again, through the driver that has the guest now.

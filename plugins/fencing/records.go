@@ -20,12 +20,16 @@ import (
 // memory is how long a record outlives the instance's last call. The contract asks for a day.
 const memory = 30 * 24 * time.Hour
 
+// sweepEvery is the least time between two searches for records older than memory.
+const sweepEvery = 24 * time.Hour
+
 // Records are safe for concurrent use. They are no inventory: losing them loses no guest.
 type Records struct {
 	dir string // "": in memory only
 
 	mu      sync.Mutex
-	records map[string]record // what is on disk, as far as it was read
+	records map[string]record // what is on disk, as far as it was read since swept
+	swept   time.Time
 }
 
 type record struct {
@@ -35,7 +39,7 @@ type record struct {
 }
 
 // Open keeps the records in dir, one small file for each instance, and removes those that no call
-// can need any more. dir is made. "" keeps the records in memory, for tests.
+// can need any more, as later writes do daily. dir is made. "" keeps the records in memory, for tests.
 func Open(dir string) (*Records, error) {
 	r := &Records{dir: dir, records: map[string]record{}}
 	if dir == "" {
@@ -44,20 +48,34 @@ func Open(dir string) (*Records, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
+	if err := r.sweep(); err != nil {
 		return nil, err
 	}
+	return r, nil
+}
+
+// sweep removes the records that are older than memory. It spares those that were read since the last
+// sweep, as each report of a guest does. The caller holds mu, unless it is Open.
+func (r *Records) sweep() error {
+	r.swept = time.Now()
+	defer clear(r.records)
+	entries, err := os.ReadDir(r.dir)
+	if err != nil {
+		return err
+	}
 	for _, entry := range entries {
+		if _, used := r.records[entry.Name()]; used {
+			continue
+		}
 		info, err := entry.Info()
 		if err == nil && time.Since(info.ModTime()) > memory {
-			err = os.Remove(filepath.Join(dir, entry.Name()))
+			err = os.Remove(r.path(entry.Name()))
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
+			return err
 		}
 	}
-	return r, nil
+	return nil
 }
 
 func (r *Records) path(instanceID string) string { return filepath.Join(r.dir, instanceID) }
@@ -100,6 +118,9 @@ func (r *Records) write(instanceID string, now record) error {
 				kind = driver.KindExhausted
 			}
 			return driver.Errorf(kind, "write the fencing record of instance %s: %v", instanceID, err)
+		}
+		if time.Since(r.swept) > sweepEvery {
+			_ = r.sweep() // an old record does no harm, so it must not fail a call
 		}
 	}
 	r.records[instanceID] = now

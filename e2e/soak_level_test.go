@@ -31,7 +31,7 @@ func (s *soak) measure() sample {
 	number := func(pattern string, text []byte) int {
 		match := regexp.MustCompile(pattern).FindSubmatch(text)
 		require.NotNil(s.t, match, "%s in %s", pattern, text)
-		return must(strconv.Atoi(string(match[1])))
+		return int(must(strconv.ParseFloat(string(match[1]), 64)))
 	}
 	m := sample{}
 	server, host := s.servers[0], s.clients[0]
@@ -46,10 +46,11 @@ func (s *soak) measure() sample {
 		stacks := must(s.cloud.send(http.MethodGet, url+"stacks", ""))
 		s.save(fmt.Sprint(name, "-", s.round, ".stacks"), stacks)
 		m[name+" goroutines"] = number(`total (\d+)`, stacks)
-		heap := s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
-		top := must(exec.Command("go", "tool", "pprof", "-top", "-unit=B", "-symbolize=none", heap).Output())
-		m[name+" heap-MiB"] = number(`of (\d+)B total`, top) >> 20
+		s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
 	}
+	// Most of a server's resident memory is garbage, which the profile of its heap has just collected.
+	metrics := must(s.cloud.send(http.MethodGet, server.url()+"/v1/metrics", ""))
+	m["server heap-MiB"] = number(`\ngo_memstats_heap_alloc_bytes (\S+)`, metrics) >> 20
 	dirs := map[string][]string{"backups": {s.target}}
 	for _, a := range s.servers {
 		dirs["servers"] = append(dirs["servers"], a.dir)
@@ -71,11 +72,9 @@ func (s *soak) measure() sample {
 // soakResults keeps what explains a failure: the profiles and files of each round, and the logs.
 const soakResults = "../build/soak"
 
-func (s *soak) save(name string, data []byte) (path string) {
-	path = filepath.Join(soakResults, name)
+func (s *soak) save(name string, data []byte) {
 	require.NoError(s.t, os.MkdirAll(soakResults, 0o755))
-	require.NoError(s.t, os.WriteFile(path, data, 0o600))
-	return path
+	require.NoError(s.t, os.WriteFile(filepath.Join(soakResults, name), data, 0o600))
 }
 
 // levelsOff compares the lowest values of the middle and the last third of the samples. Caches fill in the first

@@ -5,6 +5,7 @@ package e2e
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -57,7 +58,8 @@ func TestHookOfAnACMEClient(t *testing.T) {
 	etc, lineage := t.TempDir(), t.TempDir()
 	a := (&fleet{t: t}).config("server-1", nextNet()+".1",
 		fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 1\n}\n"+
-			"tls {\n auto = true\n cert_file = %q\n key_file = %q\n}\n", etc+"/https.pem", etc+"/https-key.pem"))
+			"tls {\n auto = true\n cert_ttl = \"90s\"\n cert_file = %q\n key_file = %q\n}\n",
+			etc+"/https.pem", etc+"/https-key.pem"))
 	renew := func(reload string) *tls.Config {
 		authority, own, err := ca.New("public", 48*time.Hour)
 		require.NoError(t, err)
@@ -89,6 +91,20 @@ func TestHookOfAnACMEClient(t *testing.T) {
 	a.start()
 	trusts(first)
 	trusts(renew(fmt.Sprint("kill -HUP ", a.cmd.Process.Pid)))
+
+	require.NoError(t, os.Remove(etc+"/https-key.pem"))
+	serials := map[string]bool{}
+	note := func(c tls.ConnectionState) error {
+		serials[c.PeerCertificates[0].SerialNumber.String()] = true
+		return errors.New("the certificate is the same") // ends the handshake
+	}
+	eventually(t, 2*time.Minute, "RPC has a renewed certificate despite the lost key for HTTPS", func() error {
+		_, err := tls.Dial("tcp", a.ip+":4747", &tls.Config{InsecureSkipVerify: true, VerifyConnection: note})
+		if len(serials) > 1 {
+			return nil
+		}
+		return err
+	})
 }
 
 func TestPartitionPolicyChanges(t *testing.T) {

@@ -216,42 +216,50 @@ func firstToExpire(t config.TLS) string {
 	return t.PublicCertFile
 }
 
-// loadCertificates reads the files for new connections, and keeps t for reloadRenewed. The caller
-// holds certMu.
-func (a *agent) loadCertificates(t config.TLS) error {
-	if a.http != nil && a.config.TLS.HTTP {
-		f := a.httpsFiles(t)
-		if err := a.http.loadTLS(f); err != nil {
-			return err
-		}
-		if err := a.member.Watch(membership.CertHTTP, firstToExpire(f)); err != nil {
-			return err
-		}
+// loadHTTPSCertificates reads the files for new connections. The caller holds certMu.
+func (a *agent) loadHTTPSCertificates(t config.TLS) error {
+	if a.http == nil || !a.config.TLS.HTTP {
+		return nil
 	}
-	if a.tls != nil {
-		f := a.tlsFiles(t)
-		if err := a.tls.Reload(f); err != nil {
-			return err
-		}
-		err := errors.Join(a.member.Watch(membership.CertRPC, f.Cert), a.member.Watch(membership.CertCA, f.CA))
-		if err != nil {
-			return err
-		}
+	f := a.httpsFiles(t)
+	if err := a.http.loadTLS(f); err != nil {
+		return err
+	}
+	return a.member.Watch(membership.CertHTTP, firstToExpire(f))
+}
+
+// loadRPCCertificate reads the files for new connections. The caller holds certMu.
+func (a *agent) loadRPCCertificate(t config.TLS) error {
+	if a.tls == nil {
+		return nil
+	}
+	f := a.tlsFiles(t)
+	if err := a.tls.Reload(f); err != nil {
+		return err
+	}
+	return errors.Join(a.member.Watch(membership.CertRPC, f.Cert), a.member.Watch(membership.CertCA, f.CA))
+}
+
+// useCertificates loads the certificates of t, and keeps t for reloadRenewed.
+func (a *agent) useCertificates(t config.TLS) error {
+	a.certMu.Lock()
+	defer a.certMu.Unlock()
+	if err := a.loadHTTPSCertificates(t); err != nil {
+		return err
+	}
+	if err := a.loadRPCCertificate(t); err != nil {
+		return err
 	}
 	a.certs = t
 	return nil
 }
 
-func (a *agent) useCertificates(t config.TLS) error {
-	a.certMu.Lock()
-	defer a.certMu.Unlock()
-	return a.loadCertificates(t)
-}
-
+// reloadRenewed loads the certificate for RPC even if an operator's file for HTTPS is broken. Otherwise the server
+// would drop out of the cluster when the old one expires.
 func (a *agent) reloadRenewed() error {
 	a.certMu.Lock()
 	defer a.certMu.Unlock()
-	return a.loadCertificates(a.certs)
+	return errors.Join(a.loadRPCCertificate(a.certs), a.loadHTTPSCertificates(a.certs))
 }
 
 // bootstrapSecret returns the secret that creates the first administrator through this server.

@@ -71,12 +71,15 @@ func installOnStockDebian(sh *shell, repository string) {
 	defer server.Close()
 	page, err := os.ReadFile("../../website/docs/install.md")
 	require.NoError(t, err)
-	commands := regexp.MustCompile("(?s)## Install from the apt repository\n.*?```\n(.*?)```").FindSubmatch(page)
-	require.NotNil(t, commands)
+	section := regexp.MustCompile("(?s)## Install from the apt repository\n.*?\n##").FindString(string(page))
+	text := "unset GNUPGHOME; REPOSITORY=" + server.URL + "\n"
+	for _, block := range regexp.MustCompile("(?s)```\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		text += block[1]
+	}
+	text += "kilonova version; id kilonova"
 	script := filepath.Join(t.TempDir(), "install")
-	text := "REPOSITORY=" + server.URL + "\n" + string(commands[1]) + "\nkilonova version\nid kilonova\n"
 	require.NoError(t, os.WriteFile(script, []byte(text), 0o600))
-	out := sh.run(`set -o pipefail; unshare --mount mmdebstrap --variant=apt --include=sudo,curl \
+	out := sh.run(`set -o pipefail; unshare --mount mmdebstrap --variant=apt --include=sudo \
 		--customize-hook='upload ` + script + ` /install' --customize-hook='chroot "$1" sh -e /install' \
 		trixie /dev/null $DEBIAN_MIRROR 2>&1 | tail -n 30`)
 	require.Contains(t, out, "Kilonova "+version.Version+" (")

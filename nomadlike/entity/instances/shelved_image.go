@@ -32,7 +32,8 @@ func CheckImageDelete(r state.Reader, id structs.ImageID) error {
 		for ins := range InstancesInState(r, vm, "", math.MaxInt64) {
 			if ins.ShelvedImageID == id && !ins.keepsShelvedGuest(r) {
 				return structs.Errorf(structs.KindConflict, "Image %s is the only copy of the disk of the shelved "+
-					"instance %s. Unshelve or delete that instance, which removes the image too.", id, ins.ID)
+					"instance %s. It is removed when that instance is unshelved or deleted. To keep the data of an "+
+					"instance in ERROR, first create another one from the image.", id, ins.ID)
 			}
 		}
 	}

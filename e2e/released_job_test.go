@@ -5,7 +5,6 @@ package e2e
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -55,9 +54,7 @@ func TestReleasedJobs(t *testing.T) {
 		a.restart()
 		f.awaitHealth(a)
 	}
-	require.Eventually(t, func() bool {
-		return strings.Contains(f.servers[0].out.String()+f.servers[1].out.String()+f.servers[2].out.String(), raised)
-	}, 2*time.Minute, 100*time.Millisecond)
+	f.awaitCurrentFormat()
 	requireUnchanged()
 	program := changedExample(t, "shop", "count  = 4", "count = 4\ncommand = \"serve\"")
 	require.Contains(t, f.job(1, "plan "+program), "too old")

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,7 +25,10 @@ type sample map[string]int
 
 // noise is the growth by unit that does not count as a leak, even if it is more than a tenth of the value.
 var noise = map[string]int{"heap-MiB": 4, "resident-MiB": 8, "goroutines": 10, "descriptors": 6, "disk-MiB": 16,
-	"files": 10}
+	"files": 10, "rpc-goroutines": 30}
+
+// rpcFrame matches the goroutines of connections, whose number depends on the server that each host has chosen.
+var rpcFrame = regexp.MustCompile(`nomadlike/rpc\.|yamux\.`)
 
 // measure samples the processes that have run since the upgrade, and the disks of all machines.
 func (s *soak) measure() sample {
@@ -45,7 +49,13 @@ func (s *soak) measure() sample {
 		url := server.url() + "/v1/" + path + "/pprof/"
 		stacks := must(s.cloud.send(http.MethodGet, url+"stacks", ""))
 		s.save(fmt.Sprint(name, "-", s.round, ".stacks"), stacks)
-		m[name+" goroutines"] = number(`total (\d+)`, stacks)
+		for stack := range bytes.SplitSeq(bytes.TrimSpace(stacks), []byte("\n\n")) {
+			unit := "goroutines"
+			if rpcFrame.Match(stack) {
+				unit = "rpc-goroutines"
+			}
+			m[name+" "+unit] += number(`(\d+) @`, stack)
+		}
 		s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
 	}
 	// Most of a server's resident memory is garbage, which the profile of its heap has just collected.
@@ -59,14 +69,26 @@ func (s *soak) measure() sample {
 		dirs["hosts"] = append(dirs["hosts"], a.dir, a.state, a.virt.instances)
 	}
 	for name, paths := range dirs {
-		// Both fail if a file is deleted meanwhile, and still count the others.
-		sizes, _ := exec.Command("du", append([]string{"-amxc"}, paths...)...).Output()
-		files, _ := exec.Command("find", append(paths, "-xdev", "-not", "-type", "d")...).Output()
+		// Two folders reach their limits only after the test: the audit log rotates, and the fencing record of a
+		// deleted instance stays for a month. du fails if a file is deleted meanwhile, and still counts the others.
+		options := []string{"-amxc", "--exclude=audit", "--exclude=state/fence"}
+		sizes, _ := exec.Command("du", append(options, paths...)...).Output()
 		s.save(fmt.Sprint(name, "-", s.round, ".du"), sizes)
 		m[name+" disk-MiB"] = number(`(\d+)\ttotal\n$`, sizes)
-		m[name+" files"] = strings.Count(string(files), "\n")
+		m[name+" files"] = countFiles(string(sizes))
 	}
 	return m
+}
+
+// countFiles counts the lines of du that are no folders, which stay when their files are gone.
+func countFiles(sizes string) (n int) {
+	for line := range strings.Lines(sizes) {
+		_, path, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		if info, err := os.Lstat(path); err == nil && !info.IsDir() {
+			n++
+		}
+	}
+	return n
 }
 
 // soakResults keeps what explains a failure: the profiles and files of each round, and the logs.

@@ -177,9 +177,7 @@ func (s *soak) upgrade() {
 		}
 		s.waitHosts(len(s.clients))
 	}
-	require.Eventually(s.t, func() bool {
-		return slices.ContainsFunc(s.servers, func(a *agent) bool { return strings.Contains(a.out.String(), raised) })
-	}, soakPatience, time.Second)
+	s.awaitCurrentFormat()
 	for i, slot := range s.requireVersion("shop", 2, 1) {
 		require.Equal(s.t, slots[i].InstanceID, slot.InstanceID, "the upgrade has replaced an instance")
 	}

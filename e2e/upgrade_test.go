@@ -17,10 +17,24 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/released"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
 
 // raised is what the leader logs when all servers are upgraded.
 const raised = "raising the log format"
+
+// awaitCurrentFormat waits until the cluster uses the log format of this program. A release may have it already.
+func (f *fleet) awaitCurrentFormat() {
+	f.t.Helper()
+	eventually(f.t, 2*time.Minute, "the current log format", func() error {
+		var cluster struct{ Format fsm.Format }
+		err := f.native("/v1/operator/raft/peers", &cluster)
+		if err == nil && cluster.Format != fsm.FormatCurrent {
+			err = fmt.Errorf("the cluster uses %d", cluster.Format)
+		}
+		return err
+	})
+}
 
 // A cluster of each release is upgraded agent by agent under load. Without -long, only the latest release takes
 // more than one way.
@@ -68,9 +82,7 @@ func upgrade(t *testing.T, previous string, leaderLast bool) {
 	f.operate(order[0], "operator raft check") // both programs have applied the log alike
 	require.NotContains(t, order[0].out.String()+order[1].out.String(), raised)
 	install(order[2], "")
-	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(order, func(a *agent) bool { return strings.Contains(a.out.String(), raised) })
-	}, 2*time.Minute, 100*time.Millisecond)
+	f.awaitCurrentFormat()
 	f.operate(order[0], "operator raft check")
 	f.operate(order[0], "operator root-key rotate")
 	install(f.clients[1], "")
@@ -113,9 +125,7 @@ func upgradeLargeState(t *testing.T, previous string) {
 	fromSnapshot(last, previous)
 	last.bin = ""
 	last.restart()
-	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(f.servers, func(a *agent) bool { return strings.Contains(a.out.String(), raised) })
-	}, 2*time.Minute, 100*time.Millisecond)
+	f.awaitCurrentFormat()
 	fromSnapshot(last, anotherBuild(t))
 	f.servers[1].restart() // from its own snapshot
 	f.awaitHealth(f.servers[1])

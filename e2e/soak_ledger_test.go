@@ -44,6 +44,8 @@ type ledger struct {
 	unsure  []int // they may exist or not, and are to be deleted
 	deleted []int // since the last audit
 	lost    error
+	// late has all items that were ever unsure. When a cut link is back, TCP can deliver a write after its deletion.
+	late []int
 }
 
 func isGone(err error) bool {
@@ -145,6 +147,7 @@ func (l *ledger) audit() {
 	for _, n := range l.unsure {
 		l.ask(http.MethodDelete, n)
 	}
+	l.late = append(l.late, l.unsure...)
 	l.deleted, l.unsure = nil, nil
 }
 
@@ -153,6 +156,12 @@ func (l *ledger) finish() {
 	l.t.Helper()
 	l.stop()
 	l.audit()
+	for _, n := range l.late {
+		if l.ask(http.MethodGet, n) {
+			l.t.Logf("the unanswered write of %s %d has arrived late", l.kind, n)
+			l.kept = append(l.kept, n)
+		}
+	}
 	for _, n := range l.kept {
 		l.ask(http.MethodDelete, n)
 	}

@@ -64,8 +64,11 @@ func TestMain(m *testing.M) {
 // ports.
 var network atomic.Int32
 
+// loopbackRange is the second byte of these networks. The tests of the libvirt driver have those from 128.
+var loopbackRange = sync.OnceValue(func() int { return 20 + claim("loopback", 100) })
+
 func nextNet() string {
-	return fmt.Sprintf("127.%d.%d", 20+os.Getpid()%200, network.Add(1))
+	return fmt.Sprintf("127.%d.%d", loopbackRange(), network.Add(1))
 }
 
 // agent is one process of the binary.

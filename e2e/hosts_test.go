@@ -36,8 +36,9 @@ func newWire(t *testing.T) *wire {
 	t.Helper()
 	n := int(network.Add(1))
 	// 198.18.0.0/15 is for tests of network devices, so no real network has these addresses.
-	w := &wire{t: t, name: fmt.Sprint(spacePrefix, n),
-		net: fmt.Sprintf("198.%d.%d", 18+os.Getpid()%2, (os.Getpid()/2+n)%256), ca: t.TempDir()}
+	subnet := claim("subnet", 512)
+	w := &wire{t: t, name: fmt.Sprint(spacePrefix, n), net: fmt.Sprintf("198.%d.%d", 18+subnet/256, subnet%256),
+		ca: t.TempDir()}
 	w.addSpace("wire")
 	w.ip("-n", w.space("wire"), "link", "add", "wire", "type", "bridge")
 	w.ip("-n", w.space("wire"), "link", "set", "wire", "up")

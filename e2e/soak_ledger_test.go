@@ -44,7 +44,7 @@ type ledger struct {
 	unsure  []int // they may exist or not, and are to be deleted
 	deleted []int // since the last audit
 	lost    error
-	// late has all items that were ever unsure. When a cut link is back, TCP can deliver a write after its deletion.
+	// late has all writes without an answer. When a cut link is back, TCP can deliver one after its deletion.
 	late []int
 }
 
@@ -82,6 +82,7 @@ func (l *ledger) turn(a *agent, n int) {
 	defer l.mu.Unlock()
 	if l.send(a, http.MethodPut, n) != nil {
 		l.unsure = append(l.unsure, n)
+		l.late = append(l.late, n)
 		return
 	}
 	l.written.Add(1)
@@ -144,11 +145,14 @@ func (l *ledger) audit() {
 	for _, n := range l.deleted {
 		require.False(l.t, l.ask(http.MethodGet, n), "the deleted %s %d exists", l.kind, n)
 	}
+	l.deleted = nil
 	for _, n := range l.unsure {
 		l.ask(http.MethodDelete, n)
+		if !slices.Contains(l.late, n) {
+			l.deleted = append(l.deleted, n)
+		}
 	}
-	l.late = append(l.late, l.unsure...)
-	l.deleted, l.unsure = nil, nil
+	l.unsure = nil
 }
 
 // finish ends the load, and deletes all items.

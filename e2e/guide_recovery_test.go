@@ -28,7 +28,8 @@ func TestGuideReplaceALostServer(t *testing.T) {
 		ip link set eth0 up`)
 	peers := first.await(listPeers, "unreachable")
 	id := regexp.MustCompile(`(?m)^(\S+) .* unreachable$`).FindStringSubmatch(peers)[1]
-	token = first.run("exec 2>/dev/null\n" + page.take("join-token create -server", "-server", "-server -host "+lost.name))
+	createToken := page.take("join-token create -server", "-server", "-server -host "+lost.name)
+	token = first.run("exec 2>/dev/null\n" + createToken)
 	page.follow(lost, "server-id", "ID-OF-THE-LOST-SERVER", id)
 	page.follow(lost, "kilonova join TOKEN", "TOKEN", "-client "+token)
 

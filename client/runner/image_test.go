@@ -39,7 +39,7 @@ type ignoresKey struct {
 }
 
 func (d *ignoresKey) Snapshot(_ context.Context, req *driver.SnapshotRequest) error {
-	d.key = req.Key
+	d.key = []byte(req.Key)
 	return os.WriteFile(req.Path, []byte("plain"), 0o600)
 }
 

@@ -52,7 +52,7 @@ func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 		}
 	}
 	err := j.r.cfg.Driver.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *j.ref(), Path: j.snapshotFile(),
-		Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce(), Key: j.work.ImageKey})
+		Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce(), Key: string(j.work.ImageKey)})
 	if err != nil {
 		_ = os.Remove(j.snapshotFile())
 	}

@@ -171,7 +171,7 @@ func (h *testHost) encryptedImage(spec *driver.InstanceSpec, dir string) *driver
 	id := uuid.NewString()
 	image := &driver.Image{ID: id, Path: filepath.Join(dir, id), Format: "qcow2", Key: []byte(uuid.NewString())}
 	must(h.t, h.Snapshot(h.t.Context(), &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef,
-		Format: image.Format, Path: image.Path, Key: image.Key}))
+		Format: image.Format, Path: image.Path, Key: string(image.Key)}))
 	return image
 }
 
@@ -266,7 +266,7 @@ func TestEncryptedImageIsRefusedBeforeADiskIsLost(t *testing.T) {
 	}
 	h.requireMarks(plain)
 	wantKind(t, h.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: next(plain).InstanceRef, Format: "qcow2",
-		Path: filepath.Join(t.TempDir(), "image"), Key: image.Key}), driver.KindConflict)
+		Path: filepath.Join(t.TempDir(), "image"), Key: string(image.Key)}), driver.KindConflict)
 }
 
 func TestEncryptionIsNeverDropped(t *testing.T) {

@@ -24,7 +24,7 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 	if req.Format != "qcow2" && req.Format != "raw" {
 		return invalid("snapshot format %q: qcow2 or raw is right", req.Format)
 	}
-	keyed := len(req.Key) > 0
+	keyed := req.Key != ""
 	if keyed && req.Format != "qcow2" {
 		return invalid("invalid format %q of an encrypted snapshot (want qcow2)", req.Format)
 	}
@@ -99,7 +99,7 @@ func (h *host) snapshotEncrypted(ctx context.Context, g *guest, p power, root *d
 		}
 		root = copies[0].Disk
 	}
-	return h.storage.qemuImg.CopyWithKey(ctx, root, path, req.Key)
+	return h.storage.qemuImg.CopyWithKey(ctx, root, path, []byte(req.Key))
 }
 
 // frozen calls f while the file systems of a running guest are frozen, and reports whether they were.

@@ -77,7 +77,7 @@ func snapshotRequestToProto(in *SnapshotRequest) *driverpb.SnapshotRequest {
 		Path:    in.Path,
 		Format:  in.Format,
 		Quiesce: in.Quiesce,
-		Key:     in.Key,
+		Key:     []byte(in.Key),
 	}
 }
 
@@ -90,7 +90,7 @@ func snapshotRequestFromProto(in *driverpb.SnapshotRequest) *SnapshotRequest {
 		Path:        in.Path,
 		Format:      in.Format,
 		Quiesce:     in.Quiesce,
-		Key:         in.Key,
+		Key:         string(in.Key),
 	}
 }
 

@@ -397,8 +397,8 @@ type SnapshotRequest struct {
 	Format  string // one of Capabilities.ImageFormats
 	Quiesce bool   // freeze the guest's file systems around the moment
 	// Key is set for a guest with encrypted local disks. The file must then be qcow2 with LUKS, and have this
-	// passphrase. Never store or log it.
-	Key []byte
+	// passphrase. Never store or log it. It is a string so that requests are comparable.
+	Key string
 }
 
 // VolumeSnapshotRequest makes or removes an assisted snapshot of a file-based volume.

@@ -11,14 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// claim returns a number below count that is this process's until it ends, so that suites can run at the same time.
-// The search begins at the pid, which avoids what a killed run has left behind.
+// claim reserves a number below count until this process ends, so that suites can run at the same time.
+// The reservation is an abstract socket, which stays open.
 func claim(kind string, count int) int {
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		panic(err)
 	}
 	for i := range count {
+		// A killed run loses its numbers, but its networks stay. Starting at the pid makes a clash unlikely.
 		n := (os.Getpid() + i) % count
 		if unix.Bind(socket, &unix.SockaddrUnix{Name: fmt.Sprintf("@kilonova-e2e/%s/%d", kind, n)}) == nil {
 			return n

@@ -127,7 +127,7 @@ type Member struct {
 	Name   string
 	Addr   string // of its Serf
 	Role   string // server, client, or server+client
-	Status string // alive, leaving, left, failed
+	Status string // alive, left, failed
 	Tags   map[string]string
 }
 

@@ -69,7 +69,7 @@ func (t Tags) IsServer() bool { return t.Role == "server" || t.Role == "server+c
 type Member struct {
 	Name   string
 	Addr   string
-	Status string // alive, leaving, left, failed
+	Status string // alive, left, failed
 	Tags   Tags
 }
 
@@ -203,7 +203,16 @@ func appendChanged(changed []Member, e serf.Event) []Member {
 
 func convert(m serf.Member) Member {
 	return Member{Name: m.Name, Addr: net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))),
-		Status: m.Status.String(), Tags: decodeTags(m.Tags)}
+		Status: statusOf(m).String(), Tags: decodeTags(m.Tags)}
+}
+
+// statusOf counts a member as alive until it has left. Serf's status "leaving" can last for ever: an agent that
+// has only heard of a leave applies it when that member returns, and the member never learns of that.
+func statusOf(m serf.Member) serf.MemberStatus {
+	if m.Status == serf.StatusLeaving {
+		return serf.StatusAlive
+	}
+	return m.Status
 }
 
 // Join contacts the agents at addrs and returns how many of them answered. It fails only if none
@@ -257,7 +266,7 @@ func (p *Pool) Len() int { return p.serf.NumNodes() }
 
 // In a pool of more than fewMembers, Servers keeps its result until a server changes, because clients
 // call it for each request. The result also ends after serversAge: Serf drops events when many come at
-// once, and has none for a member that begins to leave.
+// once.
 const (
 	fewMembers = 64
 	serversAge = 3 * time.Second
@@ -287,7 +296,7 @@ func (p *Pool) serversChanged() {
 func (p *Pool) listServers() (servers []Member) {
 	members := p.serf.Members()
 	for _, m := range members {
-		if (Tags{Role: m.Tags["role"]}).IsServer() && m.Status == serf.StatusAlive {
+		if (Tags{Role: m.Tags["role"]}).IsServer() && statusOf(m) == serf.StatusAlive {
 			servers = append(servers, convert(m))
 		}
 	}

@@ -188,6 +188,31 @@ func TestRejoin(t *testing.T) {
 	}
 }
 
+// While b is stopped, a restarts and learns from c that b has left. Serf then takes the returning b for leaving.
+func TestServerReturnsAfterAnotherHasRestarted(t *testing.T) {
+	t.Parallel()
+	c := pool(t, "c", nil)
+	addr := testport.Reserve(t)
+	server := func(c *Config) { c.BindAddr, c.Tags.Role = addr, "server" }
+	b := pool(t, "b", server)
+	join(t, b, c)
+	becomes(t, c, "b", "alive")
+	require.NoError(t, b.Leave())
+	require.NoError(t, b.Close())
+	becomes(t, c, "b", "left")
+	a := pool(t, "a", nil)
+	join(t, a, c)
+	require.NoError(t, c.Close()) // so that b cannot hear of its leave, and refute it
+
+	b = pool(t, "b", server)
+	require.Eventually(t, func() bool { // as Serf rejoins the members in its snapshot
+		_, err := b.serf.Memberlist().Join([]string{a.Addr()})
+		return err == nil
+	}, testwait.Timeout, 10*time.Millisecond)
+	becomes(t, a, "b", "alive")
+	require.Len(t, a.Servers(), 1)
+}
+
 func TestBadAddresses(t *testing.T) {
 	t.Parallel()
 	for _, addr := range []string{"", "nonsense", "127.0.0.1", "127.0.0.1:port"} {

@@ -37,6 +37,7 @@ import (
 type member struct {
 	t          testing.TB
 	id         structs.ServerID
+	name       string // in gossip; "" is the id
 	dir        string
 	expect     int
 	addr       string
@@ -149,7 +150,7 @@ func (m *member) startWith(o options, join []string) {
 	require.NoError(m.t, err)
 	go m.rpc.Serve()
 	m.gossip, err = gossip.New(gossip.Config{
-		NodeName: string(m.id), BindAddr: cmp.Or(m.gossipAddr, testport.Reserve(m.t)), Local: true,
+		NodeName: cmp.Or(m.name, string(m.id)), BindAddr: cmp.Or(m.gossipAddr, testport.Reserve(m.t)), Local: true,
 		Logger: testLogger(m.t),
 		Tags: gossip.Tags{Role: "server", ID: string(m.id), Region: "RegionOne", RPCAddr: m.addr, Expect: m.expect,
 			Bootstrap: m.Server.HasState()}})

@@ -123,6 +123,9 @@ func (s *Server) admit(ctx context.Context, id structs.ServerID, addr string) er
 	if r.ID != id || r.Addr != "" && r.Addr != addr { // a proxy could pass the call on to a real server
 		return fmt.Errorf("server %s at %s answers there", r.ID, r.Addr)
 	}
+	if err := s.requireMoved(ctx, id, addr); err != nil {
+		return err
+	}
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
 	if has, want := formatOf(r), s.format(); has < want {
@@ -133,6 +136,20 @@ func (s *Server) admit(ctx context.Context, id structs.ServerID, addr string) er
 	}
 	s.logger.Info("adding a server to Raft", "server_id", id, "addr", addr)
 	return s.node.AddServer(id, addr)
+}
+
+// requireMoved refuses a new address for a peer that still runs at its old one. Two servers with one id would take
+// turns as that peer, and each could lack entries that the other has acknowledged.
+func (s *Server) requireMoved(ctx context.Context, id structs.ServerID, addr string) error {
+	for _, p := range s.AllPeers() {
+		if p.ID != id || p.Addr == addr {
+			continue
+		}
+		if r, err := s.identify(ctx, p.Addr); err == nil && r.ID == id && r.Addr == p.Addr {
+			return fmt.Errorf("server %s at %s has the same id, %s: correct the file server-id", r.Name, p.Addr, id)
+		}
+	}
+	return nil
 }
 
 // verifyLeader implements consensus.VerifyFunc. A leader gives its read index only after a majority

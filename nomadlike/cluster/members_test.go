@@ -13,6 +13,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -216,6 +217,29 @@ func TestGossipMakesNoPeers(t *testing.T) {
 		}, testwait.Timeout, 50*time.Millisecond, "the leader does not report %+v", tags)
 		require.Equal(t, want, peerIDs(t, c.leader()))
 	}
+}
+
+// A second server with the id of a running one does not take its place, also not at the address of a lost server.
+func TestServerWithTheIDOfAnother(t *testing.T) {
+	testtool.Slow(t)
+	t.Parallel()
+	o := options{memory: true}
+	c := newClusterWith(t, 3, o)
+	l := c.leader()
+	followers := c.others(l)
+	running, lost := followers[0], followers[1]
+	want := l.AllPeers()
+	lost.stop()
+	twin := &member{t: t, id: running.id, name: "twin", addr: lost.addr}
+	t.Cleanup(twin.stop)
+	twin.startWith(o, []string{l.serf()})
+	require.Eventually(t, func() bool {
+		l.signals.wake("raft-members")
+		return c.leader() != l || strings.Contains(fmt.Sprint(l.duties.Status()), "has the same id")
+	}, testwait.Timeout, 50*time.Millisecond)
+	require.True(t, slices.EqualFunc(want, l.AllPeers(), func(a, b nomadlike.Peer) bool {
+		return a.ID == b.ID && a.Addr == b.Addr
+	}), "%v", l.AllPeers())
 }
 
 // A new server gets a vote only if it follows the leader.

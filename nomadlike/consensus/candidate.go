@@ -1,6 +1,10 @@
 package consensus
 
-import "github.com/hashicorp/raft"
+import (
+	"fmt"
+
+	"github.com/hashicorp/raft"
+)
 
 // forgetLostLeader works around a defect of hashicorp/raft, before Raft answers a request for a vote.
 //
@@ -15,6 +19,17 @@ func (t *edgeTransport) forgetLostLeader(r *raft.Raft) {
 	if addr, _ := r.LeaderWithID(); addr != "" && r.State() == raft.Candidate {
 		t.inject(&raft.AppendEntriesRequest{RPCHeader: noSender, Term: r.CurrentTerm()})
 	}
+}
+
+// screenSender reports whether Raft should get a message, and refuses one from this node's own id. Raft does not
+// check who answers at an address. So a node at the address of another voter would ask itself, and count twice.
+func (t *edgeTransport) screenSender(m raft.RPC) bool {
+	message, ok := m.Command.(raft.WithRPCHeader)
+	if !ok || raft.ServerID(message.GetRPCHeader().ID) != t.id {
+		return true
+	}
+	go refuse(m, fmt.Errorf("the server at %s has the same id as the sender, %s", t.LocalAddr(), t.id))
+	return false
 }
 
 // campaign makes this node start an election without waiting for a timeout.

@@ -28,3 +28,21 @@ func TestCandidateVotesAfterALateSnapshot(t *testing.T) {
 	require.NoError(t, s.trans.RequestPreVote("follower", s.addr, req, &resp))
 	require.True(t, resp.Granted)
 }
+
+// The node has the id of one voter and the address of another, so it asks itself for that one's vote.
+func TestCandidateCountsItselfOnce(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t)
+	s.installWith(2, 65, []raft.Server{{ID: "leader", Address: "127.0.0.1:1"}, {ID: "follower", Address: "127.0.0.1:2"},
+		{ID: "lost", Address: s.addr}})
+	require.True(t, s.send(2, 65, 2, 65), "this ends the abstention")
+
+	own := raft.RPCHeader{ProtocolVersion: 3, ID: []byte("follower"), Addr: []byte(s.addr)}
+	preVote := &raft.RequestPreVoteRequest{RPCHeader: own, Term: 3, LastLogIndex: 65, LastLogTerm: 2}
+	require.ErrorContains(t, s.trans.RequestPreVote("lost", s.addr, preVote, &raft.RequestPreVoteResponse{}), "same id")
+	vote := &raft.RequestVoteRequest{RPCHeader: own, Term: 3, LastLogIndex: 65, LastLogTerm: 2}
+	require.ErrorContains(t, s.trans.RequestVote("lost", s.addr, vote, &raft.RequestVoteResponse{}), "same id")
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: own, Term: 3}
+	require.ErrorContains(t, s.trans.AppendEntries("lost", s.addr, heartbeat, &raft.AppendEntriesResponse{}), "same id")
+	require.EqualValues(t, 2, s.follower.raft.CurrentTerm())
+}

@@ -159,9 +159,10 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	// gets heartbeats but no entries until the leader changes, and Close of the leader never
 	// returns. Group commit makes up for the lost throughput, because the commands that arrive
 	// during a round trip share the next entry.
-	n.transport = newEdgeTransport(n.votes, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: cfg.Layer, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 10 * time.Second,
-		Logger: cfg.Logger.Named("raft-net")}))
+		Logger: cfg.Logger.Named("raft-net")})
+	n.transport = newEdgeTransport(raft.ServerID(cfg.ID), n.votes, network)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.growth, n.cancel = &m.growth, cancel
 	m.pace = func(w io.Writer) io.Writer { return Paced(ctx, w) }

@@ -22,6 +22,7 @@ import (
 // skip its check. Raft still compares the new entries with its log.
 type edgeTransport struct {
 	*raft.NetworkTransport
+	id        raft.ServerID
 	votes     *abstention
 	transfers transfers
 	resigned  atomic.Pointer[resignation]
@@ -31,9 +32,9 @@ type edgeTransport struct {
 	ended     chan struct{} // closed when relay has returned
 }
 
-func newEdgeTransport(votes *abstention, t *raft.NetworkTransport) *edgeTransport {
-	return &edgeTransport{NetworkTransport: t, votes: votes, out: make(chan raft.RPC), done: make(chan struct{}),
-		ended: make(chan struct{})}
+func newEdgeTransport(id raft.ServerID, votes *abstention, t *raft.NetworkTransport) *edgeTransport {
+	return &edgeTransport{NetworkTransport: t, id: id, votes: votes, out: make(chan raft.RPC),
+		done: make(chan struct{}), ended: make(chan struct{})}
 }
 
 // Consumer returns the channel that Raft receives messages from.
@@ -44,7 +45,7 @@ func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogSt
 	defer close(t.ended)
 	first := firstLeader{r, t.votes, verify}
 	t.NetworkTransport.SetHeartbeatHandler(func(m raft.RPC) {
-		if first.screen(ctx, m) {
+		if t.screenSender(m) && first.screen(ctx, m) {
 			t.relayHeartbeat(r, m)
 		}
 	})
@@ -52,7 +53,10 @@ func (t *edgeTransport) relay(ctx context.Context, r *raft.Raft, logs raft.LogSt
 	for {
 		select {
 		case m := <-in:
-			if !first.screen(ctx, m) || t.votes.active.Load() && !t.votes.screen(&m, t.done) {
+			if !t.screenSender(m) || !first.screen(ctx, m) {
+				continue
+			}
+			if t.votes.active.Load() && !t.votes.screen(&m, t.done) {
 				continue
 			}
 			switch m.Command.(type) {

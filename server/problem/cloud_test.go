@@ -27,10 +27,11 @@ type cloud struct {
 
 // answers has what the scans learn from outside of the state.
 type answers struct {
-	server  *structs.ServerIdentity
-	regions []federation.Status
-	lost    []objectstore.LostObject
-	lostErr error
+	server    *structs.ServerIdentity
+	successor structs.ServerID
+	regions   []federation.Status
+	lost      []objectstore.LostObject
+	lostErr   error
 }
 
 func goodAnswers() answers { return answers{server: &structs.ServerIdentity{Name: "one"}} }
@@ -48,7 +49,8 @@ func goodHost(id string) *instances.Host {
 }
 
 func (c *cloud) Survey(context.Context) []nomadlike.PeerStatus {
-	return []nomadlike.PeerStatus{{Peer: nomadlike.Peer{ID: "s1", Addr: "10.0.0.1:4747"}, Answer: c.server}}
+	return []nomadlike.PeerStatus{{Peer: nomadlike.Peer{ID: "s1", Addr: "10.0.0.1:4747"}, Answer: c.server,
+		Successor: c.successor}}
 }
 
 // put adds rows to a table, without the checks of commands.

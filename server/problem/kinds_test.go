@@ -247,3 +247,10 @@ func TestEachKindHasACure(t *testing.T) {
 		require.Equal(t, kind.Severity == api.SeverityCritical, strings.HasPrefix(cure, "Critical."), kind.Name)
 	}
 }
+
+func TestAnotherServerAnswersAtTheAddress(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.server, c.successor = nil, "s2"
+	require.Contains(t, c.all()[0].What, "the server at 10.0.0.1:4747 has the id s2, not s1")
+}

@@ -27,8 +27,11 @@ func (f *Finder) ofServers(ctx context.Context) (all []problem, _ time.Duration,
 	for _, p := range f.core.Survey(ctx) {
 		if p.Answer == nil {
 			name := f.nameOf(p.Peer)
-			all = append(all, problem{key: key{serverDown, "", name}, next: listPeers,
-				what: "Server " + name + " does not answer"})
+			what := "Server " + name + " does not answer"
+			if p.Successor != "" {
+				what += fmt.Sprintf(": the server at %s has the id %s, not %s", p.Addr, p.Successor, p.ID)
+			}
+			all = append(all, problem{key: key{serverDown, "", name}, next: listPeers, what: what})
 			continue
 		}
 		all = append(all, f.ofServer(p.Answer)...)

@@ -127,10 +127,10 @@ func (s *session) waitOperation(ctx context.Context, c *connection, instance str
 				continue
 			}
 			if o.Status == "succeeded" {
-				p.Say("%s: done", m.doing)
+				p.Finish("%s: done", m.doing)
 				return nil
 			}
-			p.Say("%s: failed", m.doing)
+			p.Finish("%s: failed", m.doing)
 			return fmt.Errorf("the operation %s: %s `kilonova operation status %s` shows the steps", o.Status,
 				sentence(o.Error),
 				id)

@@ -56,7 +56,7 @@ func (s *session) wait(ctx context.Context, c *connection, compute *gophercloud.
 			return nil, ctx.Err()
 		}
 		if err != nil || done {
-			p.Say("%s: %s", g.doing, outcome(server, err))
+			p.Finish("%s: %s", g.doing, outcome(server, err))
 			return server, c.withCause(ctx, server, err)
 		}
 		select {

@@ -53,7 +53,7 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 	}
 	s.notef("Saved: %s has the state of log index %d (%s).", path, f.Index, byteSize(int64(len(data))))
 	if f.Running > 0 {
-		s.notef("Warning: it has %s, so its restore needs -force. Save another one when none runs.",
+		s.notef("Warning: it has %s, so its restore needs -allow-running. Save another one when none runs.",
 			count(f.Running, "running operation"))
 	}
 	return nil

@@ -17,10 +17,11 @@ type progressLine struct {
 	terminal bool
 	began    time.Time
 
-	mu   sync.Mutex
-	text string
-	tick *time.Ticker
-	done chan struct{}
+	mu       sync.Mutex
+	text     string
+	finished bool
+	tick     *time.Ticker
+	done     chan struct{}
 }
 
 const redraw = 200 * time.Millisecond
@@ -52,8 +53,21 @@ func (p *progressLine) keepDrawing() {
 func (p *progressLine) Say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	text := termtext.Clean(fmt.Sprintf(format, args...))
-	if text == p.text {
+	p.show(fmt.Sprintf(format, args...))
+}
+
+// Finish says the result. An event that arrives later changes nothing.
+func (p *progressLine) Finish(format string, args ...any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.show(fmt.Sprintf(format, args...))
+	p.finished = true
+}
+
+// show changes the text. The caller holds mu.
+func (p *progressLine) show(text string) {
+	text = termtext.Clean(text)
+	if p.finished || text == p.text {
 		return
 	}
 	p.text = text

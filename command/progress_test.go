@@ -29,6 +29,15 @@ func TestProgressElsewhereIsALineForEachChange(t *testing.T) {
 	require.Equal(t, "   0.0s  one\n   0.0s  two\n", out.String())
 }
 
+func TestProgressEndsWithItsResult(t *testing.T) {
+	var out strings.Builder
+	p := startProgress(&out, false)
+	p.Finish("done")
+	p.Say("a late event")
+	p.Stop()
+	require.Regexp(t, `^ *\S+s  done\n$`, out.String())
+}
+
 func TestBar(t *testing.T) {
 	require.Equal(t, "[===============               ]  50% of 2.0 KiB", progressBar(1024, 2048))
 	require.Equal(t, "[==============================] 100% of 10 B", progressBar(99, 10))

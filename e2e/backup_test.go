@@ -142,6 +142,7 @@ func TestGuideBackupAndRestore(t *testing.T) {
 		require.ErrorContains(t, err, "checksum does not match")
 	}
 	require.Contains(t, g.run(follower, "kilonova instance list"), "forgotten")
+	g.next(follower) // save the present state
 	g.next(follower) // restore
 	require.NotContains(t, g.run(follower, "kilonova instance list"), "forgotten")
 	g.awaitRegistrations(2)

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -20,6 +21,12 @@ import (
 
 // journal is the file with the notes of Add. Each line has a name, the data in Base64, and the data's CRC-32.
 const journal = ".journal"
+
+// maxOpenJournals is the number of journals that stay open in a process. The others are opened for each note, so that
+// thousands of simulated hosts do not use up its files.
+const maxOpenJournals = 256
+
+var openJournals atomic.Int32
 
 // Folder has notes by name, which has no spaces. Each is a file, or else a line of the journal.
 // A note that cannot be read counts as none. Its methods may be called concurrently.
@@ -115,6 +122,9 @@ func (f *Folder) Add(name string, data []byte) error {
 	if err := f.openJournal(); err != nil {
 		return err
 	}
+	if openJournals.Load() > maxOpenJournals {
+		defer f.closeJournal()
+	}
 	if _, err := f.end.Write(appendLine(nil, name, data)); err != nil {
 		return err
 	}
@@ -130,12 +140,19 @@ func (f *Folder) openJournal() (err error) {
 		return err
 	}
 	f.end, err = os.OpenFile(f.path(journal), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err == nil {
+		openJournals.Add(1)
+	}
 	return err
 }
 
 func (f *Folder) closeJournal() {
-	_ = f.end.Close() // it may be nil, and has no buffer
+	if f.end == nil {
+		return
+	}
+	_ = f.end.Close() // it has no buffer
 	f.end = nil
+	openJournals.Add(-1)
 }
 
 // Close closes the journal.

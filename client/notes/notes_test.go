@@ -3,6 +3,7 @@ package notes
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -70,4 +71,20 @@ func TestPruneSparesNotesThatAreUsedOrWrittenAgain(t *testing.T) {
 		require.Equal(t, []string{"used", "written"}, open(t, dir).Names())
 		require.Equal(t, "used", string(f.Read("used")))
 	})
+}
+
+// Not parallel: the limit is that of the process.
+func TestManyFoldersKeepFewFilesOpen(t *testing.T) {
+	dir := t.TempDir()
+	stillOpen := 0
+	for i := range 2 * maxOpenJournals {
+		f := open(t, filepath.Join(dir, strconv.Itoa(i)))
+		require.NoError(t, f.Add("a", []byte("1")))
+		require.NoError(t, f.Add("b", []byte("2")))
+		require.Equal(t, []string{"a", "b"}, open(t, f.dir).Names())
+		if f.end != nil {
+			stillOpen++
+		}
+	}
+	require.Equal(t, maxOpenJournals, stillOpen)
 }

@@ -48,14 +48,16 @@ func TestSimulateWithDevAgent(t *testing.T) {
 	in.run("kilonova instance run -flavor m1.tiny -image kilonova-guest first; kilonova instance console first")
 	_, err := createVolume(login(t, in.first.url(), "admin", "kilonova", "admin"))
 	require.NoError(t, err)
+	require.NotContains(t, in.run("kilonova host top 2>&1"), "does not measure")
 
 	interrupt()
 	in.await("host status", "up", 0)
 	in.await("server members", "left", 41)
 
-	interrupt, _ = simulate(t, 40, "-retry-join", in.first.ip)
-	in.await("host status", "up", 40)
-	in.await("server members", "alive", 42)
+	interrupt, _ = simulate(t, 51, "-retry-join", in.first.ip)
+	in.await("host status", "up", 51)
+	in.await("server members", "alive", 53)
+	require.Contains(t, in.run("kilonova host top 2>&1"), "does not measure", "a large simulation keeps no history")
 	interrupt()
 }
 

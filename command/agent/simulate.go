@@ -226,7 +226,8 @@ func (s *simulator) addHosts(ctx context.Context) error {
 				driver: fake.New(a.logger.With("host", local.name))}
 			h.client = a.client.Separate(h.pool)
 			s.hosts = append(s.hosts, h)
-			if err := h.open(ctx, local, &client.SimulatedNetwork{Tunnel: tunnel, Peers: s.Peers}); err != nil {
+			network := &client.SimulatedNetwork{Tunnel: tunnel, Peers: s.Peers}
+			if err := h.open(ctx, local, network, s.usage()); err != nil {
 				return err
 			}
 		}
@@ -238,13 +239,18 @@ func (s *simulator) addHosts(ctx context.Context) error {
 // does not fit into one process.
 const maxMeasuredHosts = 50
 
-// open connects the host to a fake driver in this process.
-func (h *simulatedHost) open(ctx context.Context, local localHost, network *client.SimulatedNetwork) error {
-	a := h.agent
-	var usage *sampler.Config
-	if a.config.Client.SimulatedHosts <= maxMeasuredHosts {
-		usage = &sampler.Config{}
+// usage returns client.HostConfig.Usage.
+func (sim Simulation) usage() *sampler.Config {
+	if sim.Hosts > maxMeasuredHosts {
+		return nil
 	}
+	return &sampler.Config{}
+}
+
+// open connects the host to a fake driver in this process.
+func (h *simulatedHost) open(ctx context.Context, local localHost, network *client.SimulatedNetwork,
+	usage *sampler.Config) error {
+	a := h.agent
 	host := h.client.AddHost(client.HostConfig{ID: local.id, Name: local.name, Zone: a.config.Zone,
 		DriverName: fake.Name, Usage: usage,
 		Reserved: a.config.Client.Reserved.Resources(), Offer: a.config.Client.Offer, Simulated: network,

@@ -112,7 +112,8 @@ func (r *plainRegion) revoke(others []*plainRegion) float64 {
 		for err = nil; err == nil; {
 			err = validate(other)
 		}
-		require.ErrorContains(r.t, err, " 401 ")
+		// It is 404 if the revocation arrives between the checks of the token as caller and as subject.
+		require.Regexp(r.t, ": 40[14] ", err.Error())
 	}
 	return time.Since(began).Seconds() * 1000
 }

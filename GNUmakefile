@@ -192,7 +192,7 @@ bench-jobs: build ## Compare a job of 1,000 instances with their creates, its pl
 	go run ./bench -bin bin/kilonova -jobs -remote -hosts 2000 -n 1000 -rounds 3 $(ARGS)
 
 .PHONY: bench-million
-bench-million: build ## A million instances on 10,000 hosts, then a restart (45 minutes, 20 GiB of memory)
+bench-million: build ## A million instances on 10,000 hosts, then a restart (30 minutes, 22 GiB of memory)
 	go run ./bench -bin bin/kilonova -remote -hosts 10000 -n 1000000 -restart $(ARGS)
 
 .PHONY: lint

@@ -112,7 +112,8 @@ func (r *plainRegion) revoke(others []*plainRegion) float64 {
 		for err = nil; err == nil; {
 			err = validate(other)
 		}
-		// It is 404 if the revocation arrives between the checks of the token as caller and as subject.
+		// The server checks the token twice: as X-Auth-Token (401), then as X-Subject-Token (404).
+		// The revocation can arrive between the two checks.
 		require.Regexp(r.t, ": 40[14] ", err.Error())
 	}
 	return time.Since(began).Seconds() * 1000

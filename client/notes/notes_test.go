@@ -73,7 +73,7 @@ func TestPruneSparesNotesThatAreUsedOrWrittenAgain(t *testing.T) {
 	})
 }
 
-// Not parallel: the limit is that of the process.
+// This test is not parallel, because the journals of other tests would count against maxOpenJournals.
 func TestManyFoldersKeepFewFilesOpen(t *testing.T) {
 	dir := t.TempDir()
 	stillOpen := 0

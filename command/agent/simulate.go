@@ -239,7 +239,7 @@ func (s *simulator) addHosts(ctx context.Context) error {
 // does not fit into one process.
 const maxMeasuredHosts = 50
 
-// usage returns client.HostConfig.Usage.
+// usage returns the sampler's configuration for a host, or nil if there are too many hosts to measure.
 func (sim Simulation) usage() *sampler.Config {
 	if sim.Hosts > maxMeasuredHosts {
 		return nil

@@ -237,7 +237,8 @@ func TestImportFromVirtV2V(t *testing.T) {
 		"virt-v2v -i disk " + dir + "/old.raw -if raw -o local -os " + dir} {
 		words := strings.Fields(line)
 		cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
-		cmd.Env = append(os.Environ(), "LIBGUESTFS_BACKEND=direct")
+		// libguestfs trusts /dev/kvm, and waits for ever where that does not work.
+		cmd.Env = append(os.Environ(), "LIBGUESTFS_BACKEND=direct", "LIBGUESTFS_BACKEND_SETTINGS=force_tcg")
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "it needs `scripts/deps/install long`: %s", out)
 	}

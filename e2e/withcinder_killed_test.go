@@ -85,9 +85,16 @@ func (u *cinderUser) deleteAll() {
 		u.admin.os("server delete " + id)
 	}
 	u.cinder.attachments(u.admin.cloud)
+	u.awaitVolumes(0)
+}
+
+// awaitVolumes waits until Cinder has deleted all volumes but some.
+func (u *cinderUser) awaitVolumes(kept int) {
+	u.t.Helper()
 	eventually(u.t, 4*time.Minute, "the volumes are deleted", func() error {
-		if left := u.admin.os("volume list --all-projects -f value"); left != "" {
-			return fmt.Errorf("there are %q", left)
+		left := strings.Fields(u.admin.os("volume list --all-projects -f value -c Status"))
+		if len(left) != kept {
+			return fmt.Errorf("there are %q, want %d", left, kept)
 		}
 		return nil
 	})
@@ -115,6 +122,7 @@ func (u *cinderUser) snapshotsAndMultiattach() {
 	}
 	u.admin.os("server delete --wait " + second)
 	u.cinder.attachments(u.admin.cloud, "attached", "attached")
+	u.awaitVolumes(2) // Ceph keeps a snapshot as long as it has a clone, such as the second root volume
 	_, err = u.sendAt("compute 2.1", http.MethodDelete, u.compute+"/os-snapshots/"+snapshot, "")
 	require.NoError(u.t, err)
 	eventually(u.t, time.Minute, "the snapshot is deleted", func() error {

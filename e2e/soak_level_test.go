@@ -42,7 +42,13 @@ func (s *soak) measure() sample {
 	for name, pid := range map[string]int{"server": server.cmd.Process.Pid, "client": host.cmd.Process.Pid,
 		"driver": host.pluginPIDs()[0]} {
 		m[name+" descriptors"] = len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))))
-		m[name+" resident-MiB"] = number(`RssAnon:\s*(\d+)`, must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))) >> 10
+		status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))
+		if name == "server" {
+			// Between two collections its garbage grows from nothing to 256 MiB, so only the peak shows a trend.
+			m["server peak-MiB"] = number(`VmHWM:\s*(\d+)`, status) >> 10
+		} else {
+			m[name+" resident-MiB"] = number(`RssAnon:\s*(\d+)`, status) >> 10
+		}
 	}
 	hostPath := "hosts/" + s.line("host status -t {{.id}} "+host.name)
 	for name, path := range map[string]string{"server": "agent", "client": hostPath} {
@@ -58,7 +64,7 @@ func (s *soak) measure() sample {
 		}
 		s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
 	}
-	// Most of a server's resident memory is garbage, which the profile of its heap has just collected.
+	// The profile of the heap has just collected the garbage.
 	metrics := must(s.cloud.send(http.MethodGet, server.url()+"/v1/metrics", ""))
 	m["server heap-MiB"] = number(`\ngo_memstats_heap_alloc_bytes (\S+)`, metrics) >> 20
 	dirs := map[string][]string{"backups": {s.target}}

@@ -44,7 +44,8 @@ func (s *soak) measure() sample {
 		m[name+" descriptors"] = len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))))
 		status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))
 		if name == "server" {
-			// Between two collections its garbage grows from nothing to 256 MiB, so only the peak shows a trend.
+			// A server lets 256 MiB of garbage pile up before Go collects it (see gctune). Its resident memory
+			// swings by that much, so only the peak shows a trend.
 			m["server peak-MiB"] = number(`VmHWM:\s*(\d+)`, status) >> 10
 		} else {
 			m[name+" resident-MiB"] = number(`RssAnon:\s*(\d+)`, status) >> 10
@@ -64,7 +65,7 @@ func (s *soak) measure() sample {
 		}
 		s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
 	}
-	// The profile of the heap has just collected the garbage.
+	// The request for the heap profile above has run the garbage collector, so this metric is the live heap.
 	metrics := must(s.cloud.send(http.MethodGet, server.url()+"/v1/metrics", ""))
 	m["server heap-MiB"] = number(`\ngo_memstats_heap_alloc_bytes (\S+)`, metrics) >> 20
 	dirs := map[string][]string{"backups": {s.target}}

@@ -88,7 +88,7 @@ func (u *cinderUser) deleteAll() {
 	u.awaitVolumes(0)
 }
 
-// awaitVolumes waits until Cinder has deleted all volumes but some.
+// awaitVolumes waits until Cinder has exactly kept volumes left.
 func (u *cinderUser) awaitVolumes(kept int) {
 	u.t.Helper()
 	eventually(u.t, 4*time.Minute, "the volumes are deleted", func() error {
@@ -122,7 +122,7 @@ func (u *cinderUser) snapshotsAndMultiattach() {
 	}
 	u.admin.os("server delete --wait " + second)
 	u.cinder.attachments(u.admin.cloud, "attached", "attached")
-	u.awaitVolumes(2) // Ceph keeps a snapshot as long as it has a clone, such as the second root volume
+	u.awaitVolumes(2) // Ceph cannot delete the snapshot before its clone, the second root volume, is gone
 	_, err = u.sendAt("compute 2.1", http.MethodDelete, u.compute+"/os-snapshots/"+snapshot, "")
 	require.NoError(u.t, err)
 	eventually(u.t, time.Minute, "the snapshot is deleted", func() error {

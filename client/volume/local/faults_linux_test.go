@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"syscall"
 	"testing"
@@ -22,7 +23,7 @@ import (
 )
 
 var (
-	seeds     = flag.Int("seeds", 4, "number of runs with faults")
+	seeds     = flag.Int("seeds", 5, "number of runs with faults")
 	firstSeed = flag.Int("first-seed", 0, "seed of the first run with faults")
 )
 
@@ -58,6 +59,9 @@ var faults = map[string]func(*faultRun){
 // A seed fixes the faults and their victims, but not the timing.
 func TestFaults(t *testing.T) {
 	t.Parallel()
+	// A full disk sends no signal, but the limit of limitFiles does, and it kills a daemon that uses native AIO.
+	// The daemons inherit that the signal is ignored.
+	signal.Ignore(unix.SIGXFSZ)
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

@@ -33,6 +33,7 @@ type fleet struct {
 	servers  []*agent
 	clients  []*agent
 	password string
+	token    string // if set, commands use it in place of the password
 	cloud    *cloud
 }
 
@@ -153,9 +154,13 @@ func (f *fleet) adminCommand(a *agent, args ...string) *exec.Cmd {
 	bin, err := binary()
 	require.NoError(f.t, err)
 	cmd := exec.CommandContext(f.t.Context(), bin, args...)
-	cmd.Env = []string{"OS_AUTH_URL=" + a.url() + "/identity/v3", "OS_USERNAME=admin", "OS_PASSWORD=" + f.password,
-		"OS_PROJECT_NAME=admin", "OS_USER_DOMAIN_NAME=Default", "OS_PROJECT_DOMAIN_NAME=Default",
-		"KILONOVA_PASSPHRASE=the passphrase of the backups"}
+	credentials := []string{"OS_USERNAME=admin", "OS_PASSWORD=" + f.password, "OS_PROJECT_NAME=admin",
+		"OS_USER_DOMAIN_NAME=Default", "OS_PROJECT_DOMAIN_NAME=Default"}
+	if f.token != "" {
+		credentials = []string{"OS_TOKEN=" + f.token}
+	}
+	cmd.Env = append(credentials, "OS_AUTH_URL="+a.url()+"/identity/v3",
+		"KILONOVA_PASSPHRASE=the passphrase of the backups")
 	return cmd
 }
 

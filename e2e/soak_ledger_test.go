@@ -52,7 +52,7 @@ func isGone(err error) bool {
 	return err != nil && (strings.Contains(err.Error(), "NoSuchKey") || strings.Contains(err.Error(), "itemNotFound"))
 }
 
-func (l *ledger) start() *ledger {
+func (l *ledger) start(period time.Duration) *ledger {
 	ctx, cancel := context.WithCancel(l.t.Context())
 	var writer sync.WaitGroup
 	l.stop = func() {
@@ -61,7 +61,7 @@ func (l *ledger) start() *ledger {
 	}
 	l.t.Cleanup(l.stop)
 	writer.Go(func() {
-		tick := time.Tick(500 * time.Millisecond)
+		tick := time.Tick(period)
 		for n := 0; ctx.Err() == nil; n++ {
 			l.turn(l.servers[n%len(l.servers)], n)
 			<-tick
@@ -188,7 +188,7 @@ func (s *soak) startObjectLedger() *ledger {
 		}
 		return err
 	}
-	return (&ledger{fleet: s.fleet, kind: "object", request: request}).start()
+	return (&ledger{fleet: s.fleet, kind: "object", request: request}).start(500 * time.Millisecond)
 }
 
 // startKeypairLedger writes records that are only in the replicated state.
@@ -208,7 +208,9 @@ func (s *soak) startKeypairLedger() *ledger {
 		}
 		return err
 	}
-	return (&ledger{fleet: s.fleet, kind: "key pair", request: request}).start()
+	// A server keeps the newest 16,384 events however old they are. At two events a turn, this period fills that
+	// history in the first third of the test, where levelsOff allows growth.
+	return (&ledger{fleet: s.fleet, kind: "key pair", request: request}).start(100 * time.Millisecond)
 }
 
 // diskLedger has a guest write the number of each block into that block, on a volume with one copy and on one with

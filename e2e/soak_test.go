@@ -96,6 +96,8 @@ func newSoak(t *testing.T, release string) *soak {
 	s := &soak{volumeSite: volumeSiteOf(newSoakSite(t, release)), target: t.TempDir()}
 	require.NoError(t, os.RemoveAll(soakResults))
 	t.Cleanup(s.saveLogs)
+	// With a login for each command, a server's cache of tokens would grow for eight hours until it is full.
+	s.token = s.cloud.provider.Token()
 	s.ledgers = []*ledger{s.startObjectLedger(), s.startKeypairLedger()}
 	s.boot("--image guest")
 	s.disks = s.startDiskLedger()

@@ -164,7 +164,7 @@ var table = []suite{
 		steps: []step{{name: "e2e", command: e2e + "-v -timeout 24h", tests: "^TestSoak"}},
 	},
 	{
-		name: "long", when: byHand, estimate: 4 * time.Hour,
+		name: "long", when: byHand, estimate: 6 * time.Hour,
 		own:   "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
 		setup: []string{build, "scripts/deps/install services", "scripts/deps/install long"},
 		steps: []step{
@@ -172,7 +172,8 @@ var table = []suite{
 			{name: "deeper", command: e2e + "-timeout 3h -parallel 2 -long", tests: "^Test(" + deeperWithLong + ")"},
 			{name: "packages", command: "make --no-print-directory package"},
 			{name: "race", command: race + "-tags aws -p 1 ./..."},
-			{name: "repeated", command: race + "-p 1 -count=10 ./nomadlike/cluster ./nomadlike/fsm ./client/..."},
+			{name: "repeated", command: race + "-p 1 -count=10 ./nomadlike/cluster ./nomadlike/fsm"},
+			{name: "repeated-client", command: race + "-p 1 -count=10 ./client/..."},
 			{name: "hardware", command: race + "./drivers/libvirt -run HardwareCases -start-all"},
 			{name: "arm64", command: race + "./drivers/libvirt -run AArch64Debian -arm64"},
 			{name: "local", command: race + "./client/volume/local -long -seeds 200"},

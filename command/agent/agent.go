@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -312,7 +313,10 @@ func (a *agent) listenRPC() error {
 	if a.config.Only == config.ClientRole {
 		return a.listenForServer()
 	}
-	if a.rpc, err = rpc.NewServer(a.config.RPC.Bind, a.tls, a.logger); err != nil {
+	a.rpc, err = takeReleased(syscall.EADDRINUSE, func() (*rpc.Server, error) {
+		return rpc.NewServer(a.config.RPC.Bind, a.tls, a.logger)
+	})
+	if err != nil {
 		return err
 	}
 	a.rpcAddr = chosen(a.config.RPC.Advertise, a.rpc.Addr())

@@ -2,15 +2,19 @@ package agent
 
 import (
 	"context"
+	"io"
 	"net"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/cli"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/config/configtest"
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
+	"github.com/kilonova-cloud/kilonova/internal/testport"
 )
 
 // An interrupt while the agent starts is no error.
@@ -43,6 +47,29 @@ func TestSecondDevelopmentAgent(t *testing.T) {
 	require.Equal(t, 1, Run(t.Context(), conf, nil, ui))
 	require.Contains(t, ui.ErrorWriter.String(), "-http-addr")
 	require.NoDirExists(t, conf.DataDir)
+}
+
+func TestStartOutlastsTheChildOfAKilledAgent(t *testing.T) {
+	t.Parallel()
+	dir, address := configtest.FixtureDir(t), testport.Reserve(t)
+	set, flags := config.NewFlagSet()
+	require.NoError(t, set.Parse([]string{"-dev", "-driver", "fake", "-data-dir", dir,
+		"-http-addr", "127.0.0.1:0", "-rpc-addr", address, "-serf-addr", "127.0.0.1:0"}))
+	conf, err := config.Load(*flags)
+	require.NoError(t, err)
+	a := newAgent(conf, cli.NewMockUi(), io.Discard)
+	defer a.stop()
+
+	lock, err := filelock.Take(filepath.Join(dir, AgentLock))
+	require.NoError(t, err)
+	require.ErrorContains(t, a.lockDataDir(), "in use by another agent")
+	time.AfterFunc(releaseTime/20, func() { _ = lock.Close() })
+	require.NoError(t, a.lockDataDir())
+
+	listener, err := net.Listen("tcp", address)
+	require.NoError(t, err)
+	time.AfterFunc(releaseTime/20, func() { _ = listener.Close() })
+	require.NoError(t, a.listenRPC())
 }
 
 func TestBannerSaysHowToContinue(t *testing.T) {

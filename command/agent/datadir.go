@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/internal/filelock"
@@ -25,6 +26,22 @@ var ServerEntries = []string{"audit", "backup-passphrase", "backups", "cluster-m
 // ClientDirs returns the directories that have the disks of guests, unless settings name others.
 func ClientDirs(c *config.Config) []string { return []string{c.Client.StateDir, driverDir(c, "")} }
 
+// releaseTime is how long a starting agent waits for its locks and its RPC address. A child that a killed agent was
+// starting has them until it executes its program or ends.
+const releaseTime = 2 * time.Second
+
+// takeReleased calls take until it ends otherwise than with the error held, for at most releaseTime.
+func takeReleased[T any](held error, take func() (T, error)) (T, error) {
+	deadline := time.Now().Add(releaseTime)
+	for {
+		taken, err := take()
+		if !errors.Is(err, held) || time.Now().After(deadline) {
+			return taken, err
+		}
+		time.Sleep(releaseTime / 100)
+	}
+}
+
 // lockDataDir makes sure that only one process at a time uses the data of each role.
 func (a *agent) lockDataDir() error {
 	var names []string
@@ -35,7 +52,9 @@ func (a *agent) lockDataDir() error {
 		names = append(names, ClientLock)
 	}
 	for _, name := range names {
-		f, err := filelock.Take(filepath.Join(a.config.DataDir, name))
+		f, err := takeReleased(filelock.ErrHeld, func() (*filelock.Lock, error) {
+			return filelock.Take(filepath.Join(a.config.DataDir, name))
+		})
 		if errors.Is(err, filelock.ErrHeld) {
 			err = fmt.Errorf("data directory %s is in use by another agent", a.config.DataDir)
 		}

@@ -149,10 +149,13 @@ func TestKilledVolumeWorkOfMoves(t *testing.T) {
 	r.do("stop", "SHUTOFF")
 	r.killAt(r.running("copy for a stopped guest", "qemu-img convert"), begin, check, 0)
 	r.detach("data")
-	begin()
-	r.loseHostsAt(r.running("copy", "qemu-img convert"))
-	require.Equal(t, "error", r.moved(name).Migration)
-	check()
+	for tries, failed := 0, false; !failed; tries++ { // a quick copy may end before its host is lost
+		require.Less(t, tries, 5, "the loss of the hosts has failed no move")
+		begin()
+		r.loseHostsAt(r.running("copy", "qemu-img convert"))
+		failed = r.moved(name).Migration == "error"
+		check()
+	}
 	r.do("start", "ACTIVE")
 	r.bootID()
 	device = r.attach("data")

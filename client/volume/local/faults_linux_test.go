@@ -59,8 +59,8 @@ var faults = map[string]func(*faultRun){
 // A seed fixes the faults and their victims, but not the timing.
 func TestFaults(t *testing.T) {
 	t.Parallel()
-	// A full disk sends no signal, but the limit of limitFiles does, and it kills a daemon that uses native AIO.
-	// The daemons inherit that the signal is ignored.
+	// limitFiles stands in for a full disk, but it also raises SIGXFSZ, which kills a daemon that uses native AIO.
+	// The daemons ignore the signal if this process does.
 	signal.Ignore(unix.SIGXFSZ)
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

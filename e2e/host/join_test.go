@@ -43,6 +43,7 @@ func TestJoin(t *testing.T) {
 
 	first.addImage()
 	guest := l.login(first.runGuest("-zone nova:node-2"))
+	openstack("volume service set --disable node-2@local cinder-volume") // or the volume would follow its guest
 	first.addVolume(guest, openstack).requireData()
 	first.run("sudo ss -Htn state established '( sport >= 20000 and sport <= 24999 )' | grep " + second.address)
 

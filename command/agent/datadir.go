@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/internal/filelock"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 // The locks in the data directory. Each process of a split agent takes one, and a whole agent with both roles takes
@@ -26,20 +28,19 @@ var ServerEntries = []string{"audit", "backup-passphrase", "backups", "cluster-m
 // ClientDirs returns the directories that have the disks of guests, unless settings name others.
 func ClientDirs(c *config.Config) []string { return []string{c.Client.StateDir, driverDir(c, "")} }
 
-// releaseTime is how long a starting agent waits for its locks and its RPC address. A child that a killed agent was
-// starting has them until it executes its program or ends.
+// releaseTime is how long a starting agent waits for its locks and its RPC address. If an agent is killed while it
+// starts a program, the new process keeps them open for a moment.
 const releaseTime = 2 * time.Second
 
-// takeReleased calls take until it ends otherwise than with the error held, for at most releaseTime.
-func takeReleased[T any](held error, take func() (T, error)) (T, error) {
-	deadline := time.Now().Add(releaseTime)
-	for {
-		taken, err := take()
-		if !errors.Is(err, held) || time.Now().After(deadline) {
-			return taken, err
-		}
-		time.Sleep(releaseTime / 100)
-	}
+// takeReleased repeats take while it fails with the error held, for at most releaseTime. It returns the last result.
+func takeReleased[T any](held error, take func() (T, error)) (taken T, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTime)
+	defer cancel()
+	_ = wait.Poll(ctx, wait.Every(releaseTime/100), func() (bool, error) { // take's error says more than a timeout
+		taken, err = take()
+		return !errors.Is(err, held), nil
+	})
+	return taken, err
 }
 
 // lockDataDir makes sure that only one process at a time uses the data of each role.

@@ -240,6 +240,22 @@ func TestMigration(t *testing.T) {
 	one.reaches(l, target.address)
 }
 
+// TestPortWithoutArrivalIsRemovedQuietly removes an inactive port that no guest has used, as the source of a
+// migration and the destination of a failed one do.
+func TestPortWithoutArrivalIsRemovedQuietly(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	n := l.network(networks.Network{}, "10.0.0.0/24")
+	a, b := l.port(l.hosts[0], n, nil), l.port(l.hosts[0], n, nil)
+	propose(l, networks.BindingCreate, &networks.BindingCreateRequest{PortID: b.ID, HostID: l.hosts[1].id, Now: 2})
+	l.apply()
+	l.hosts[0].boot(a).reaches(l, l.hosts[0].boot(b).address)
+
+	propose(l, networks.BindingDelete, &networks.BindingDeleteRequest{PortID: b.ID, HostID: l.hosts[1].id, Now: 3})
+	l.apply()
+	require.NotContains(t, l.hosts[1].log.String(), "cannot see when")
+}
+
 // TestReports checks what the servers learn of ports.
 func TestReports(t *testing.T) {
 	testtool.Slow(t)

@@ -46,6 +46,9 @@ func (d *dataplane) awaitFrame(ctx context.Context, device string) error {
 			if errors.Is(err, unix.EAGAIN) {
 				return false // wait
 			}
+			if errors.Is(err, unix.ENETDOWN) {
+				continue // the device comes up again, or it is being removed and ctx is about to end
+			}
 			failed = err
 			sender, _ := from.(*unix.SockaddrLinklayer)
 			if err != nil || sender != nil && sender.Pkttype != unix.PACKET_OUTGOING {

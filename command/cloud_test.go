@@ -57,7 +57,7 @@ type testCloud struct {
 	hosts    *maintenance.Service
 	logger   hclog.InterceptLogger
 	admin    *identities.IdentityUpsertRequest // set by login
-	alsoWork func()                            // if set, work calls it after each change
+	alsoWork func()                            // if set, work calls it before each step and after each change
 
 	mu   sync.Mutex
 	fail func(*instances.Operation) string // error of a host's step; nil for success
@@ -185,7 +185,7 @@ func (c *testCloud) work() {
 			if _, _, err := sub.Next(ctx); err != nil {
 				return
 			}
-			c.core.Drive(c.stepError)
+			c.core.Drive(c.step)
 			if c.alsoWork != nil {
 				c.alsoWork()
 			}
@@ -194,8 +194,12 @@ func (c *testCloud) work() {
 	c.t.Cleanup(func() { cancel(); <-done })
 }
 
-// stepError reads c.fail for each step, because a call of Drive can last beyond a change of it.
-func (c *testCloud) stepError(o *instances.Operation) string {
+// step performs a host's step and returns its error text. It reads c.fail each time, because a call of Drive
+// can last beyond a change of it.
+func (c *testCloud) step(o *instances.Operation) string {
+	if c.alsoWork != nil {
+		c.alsoWork() // a host's step waits for the instance's volumes
+	}
 	c.mu.Lock()
 	fail := c.fail
 	c.mu.Unlock()

@@ -60,7 +60,7 @@ var faults = map[string]func(*faultRun){
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	// limitFiles stands in for a full disk, but it also raises SIGXFSZ, which kills a daemon that uses native AIO.
-	// The daemons ignore the signal if this process does.
+	// Ignore it here: the daemons are children of this process and inherit that.
 	signal.Ignore(unix.SIGXFSZ)
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

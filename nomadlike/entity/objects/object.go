@@ -187,7 +187,14 @@ var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest)
 	if err := r.If.Check(current); err != nil {
 		return none, err
 	}
+	gone := Overwritten(tx, b, o.Key, current)
 	more := addVersion(tx, b, &o, current)
+	if gone != nil && !gone.isCurrent() {
+		// The new object must fit in full. Else a project above its quota could trade a hidden version for an
+		// object, delete that with a marker which no quota refuses, and so grow without end.
+		refund(tx, b.ProjectID, gone.Amount())
+		more = o.Amount()
+	}
 	return PutResult{o.VersionID}, r.Limits.charge(tx, b.ProjectID, more)
 }).Since(fsm.FormatAWS)
 

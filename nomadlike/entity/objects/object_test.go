@@ -114,3 +114,31 @@ func TestCountsFollowTheRecords(t *testing.T) {
 		require.Equal(t, m.Bytes(t), m.Replay(t))
 	})
 }
+
+// With suspended versioning a write replaces the null version, also one that a marker hides.
+func TestHiddenVersionGivesNoRoomAboveTheQuota(t *testing.T) {
+	t.Parallel()
+	m, l := fsmtest.New(), Limits{ClusterObjects: -1, Buckets: -1, Objects: 2, Bytes: -1}
+	b := Bucket{Name: "b", ID: "id", ProjectID: "p"}
+	require.NoError(t, fsmtest.Propose(m, settings.FormatRaise, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent}))
+	require.NoError(t, fsmtest.Propose(m, BucketCreate, &BucketCreateRequest{b, l}))
+	setVersioning := func(v Versioning) {
+		changed := *GetBucket(m.Store.Snapshot(), b.Name)
+		changed.Versioning = v
+		require.NoError(t, fsmtest.Propose(m, BucketUpdate, &changed))
+	}
+	putAndHide := func() error {
+		setVersioning(VersioningSuspended)
+		if err := fsmtest.Propose(m, Put, &PutRequest{Bucket: b.Ref(), Object: Object{Key: "k"}, Limits: l}); err != nil {
+			return err
+		}
+		setVersioning(VersioningEnabled)
+		return fsmtest.Propose(m, Delete, &DeleteRequest{Bucket: b.Ref(), Now: 1, Limits: &l,
+			Objects: []Deletion{{Key: "k"}}})
+	}
+
+	require.NoError(t, putAndHide())
+	require.NoError(t, putAndHide(), "a project that is just full can replace and delete")
+	require.ErrorContains(t, putAndHide(), "objects and parts")
+	require.Equal(t, Amount{Objects: 3}, Usage(m.Store.Snapshot(), b.ProjectID))
+}

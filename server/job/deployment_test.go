@@ -402,6 +402,21 @@ func TestRestartKeepsTheBudget(t *testing.T) {
 	})
 }
 
+func TestRestartLeavesAFailedBuildToItsRepair(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.settle(checked(0, "1", "0"))
+		c.fail = func(*instances.Operation) string { return "the step fails" }
+		require.NoError(t, c.Scale(c.ctx, alice, "shop", "", 1))
+		c.pass(time.Second)
+		require.Equal(t, instances.VMError, c.instance(0).VM)
+
+		c.fail = nil
+		require.NoError(t, c.Restart(c.ctx, alice, "shop", api.RestartRequest{}))
+		c.pass(3 * time.Minute)
+		c.requireStates(available)
+	})
+}
+
 func TestUnhealthyGuestsAreRebootedOneAtATimeAndThenReplaced(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		spec := checked(2, "1", "0")

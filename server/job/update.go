@@ -19,6 +19,8 @@ func (s situation) reboot() step {
 		return next
 	case s.ins.VM == instances.VMResized: // by a user, who has yet to confirm it
 		return s.become(jobs.SlotHeld, awaitsConfirmation)
+	case s.ins.LaunchedAt.IsZero() || s.host == nil: // it has no guest to reboot, so it needs its repair
+		return s.begin(jobs.NoTask)
 	}
 	return next.with(reboot)
 }

@@ -165,8 +165,9 @@ var table = []suite{
 	},
 	{
 		name: "long", when: byHand, estimate: 6 * time.Hour,
-		own:   "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
-		setup: []string{build, "scripts/deps/install services", "scripts/deps/install aws", "scripts/deps/install long"},
+		own: "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
+		setup: []string{build, "scripts/deps/install services", "scripts/deps/install aws",
+			"scripts/deps/install long"},
 		steps: []step{
 			{name: "e2e", command: e2e + "-timeout 3h -long", tests: "^Test(" + onlyLong + ")"},
 			{name: "deeper", command: e2e + "-timeout 3h -parallel 2 -long", tests: "^Test(" + deeperWithLong + ")"},

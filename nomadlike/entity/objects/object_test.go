@@ -120,7 +120,8 @@ func TestHiddenVersionGivesNoRoomAboveTheQuota(t *testing.T) {
 	t.Parallel()
 	m, l := fsmtest.New(), Limits{ClusterObjects: -1, Buckets: -1, Objects: 2, Bytes: -1}
 	b := Bucket{Name: "b", ID: "id", ProjectID: "p"}
-	require.NoError(t, fsmtest.Propose(m, settings.FormatRaise, &settings.FormatRaiseRequest{Format: fsm.FormatCurrent}))
+	raise := &settings.FormatRaiseRequest{Format: fsm.FormatCurrent}
+	require.NoError(t, fsmtest.Propose(m, settings.FormatRaise, raise))
 	require.NoError(t, fsmtest.Propose(m, BucketCreate, &BucketCreateRequest{b, l}))
 	setVersioning := func(v Versioning) {
 		changed := *GetBucket(m.Store.Snapshot(), b.Name)
@@ -129,7 +130,8 @@ func TestHiddenVersionGivesNoRoomAboveTheQuota(t *testing.T) {
 	}
 	putAndHide := func() error {
 		setVersioning(VersioningSuspended)
-		if err := fsmtest.Propose(m, Put, &PutRequest{Bucket: b.Ref(), Object: Object{Key: "k"}, Limits: l}); err != nil {
+		put := &PutRequest{Bucket: b.Ref(), Object: Object{Key: "k"}, Limits: l}
+		if err := fsmtest.Propose(m, Put, put); err != nil {
 			return err
 		}
 		setVersioning(VersioningEnabled)

@@ -190,8 +190,8 @@ var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest)
 	gone := Overwritten(tx, b, o.Key, current)
 	more := addVersion(tx, b, &o, current)
 	if gone != nil && !gone.isCurrent() {
-		// The new object must fit in full. Else a project above its quota could trade a hidden version for an
-		// object, delete that with a marker which no quota refuses, and so grow without end.
+		// This write replaces a hidden version, so check the quota as for a new object. Delete markers may exceed
+		// the quota: without this check, a project could write and delete in turn, and add markers without limit.
 		refund(tx, b.ProjectID, gone.Amount())
 		more = o.Amount()
 	}

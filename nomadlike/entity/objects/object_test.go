@@ -115,7 +115,8 @@ func TestCountsFollowTheRecords(t *testing.T) {
 	})
 }
 
-// With suspended versioning a write replaces the null version, also one that a marker hides.
+// A project must not grow without limit by writing and deleting one key in turn. While versioning is suspended,
+// each write replaces the hidden null version. While it is enabled, each deletion adds a marker.
 func TestHiddenVersionGivesNoRoomAboveTheQuota(t *testing.T) {
 	t.Parallel()
 	m, l := fsmtest.New(), Limits{ClusterObjects: -1, Buckets: -1, Objects: 2, Bytes: -1}

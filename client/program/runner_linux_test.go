@@ -45,6 +45,7 @@ type lab struct {
 	program atomic.Pointer[guestdata.Program]
 	result  atomic.Pointer[uint8]
 	down    atomic.Bool
+	outage  atomic.Pointer[http.HandlerFunc] // answers in place of the service
 }
 
 func (l *lab) RunnerToken(id structs.InstanceID) (string, error) {
@@ -64,12 +65,16 @@ func (l *lab) SetGuestResult(_ context.Context, _ structs.InstanceID, code uint8
 func newLab(t *testing.T, client string) *lab {
 	t.Parallel()
 	testtool.Slow(t)
-	testtool.Need(t, client, "setsid")
+	testtool.Need(t, client, "setsid", "pgrep")
 	l := &lab{t: t, dir: t.TempDir(), user: strconv.Itoa(os.Getuid())}
 	l.move()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if l.down.Load() {
 			panic(http.ErrAbortHandler)
+		}
+		if outage := l.outage.Load(); outage != nil {
+			outage.ServeHTTP(w, r)
+			return
 		}
 		_ = guesthttp.Refuse(w, l.service.Load().Serve(w, r, "a"))
 	}))
@@ -207,6 +212,44 @@ func TestBatchCommandOutlivesItsRunner(t *testing.T) {
 			require.Equal(t, "once\n", l.read("runs"))
 		})
 	}
+}
+
+// GNU's wget outlives the runner that has started it, and opens its file again for each attempt.
+func TestRequestOfAKilledRunnerKeepsItsOutput(t *testing.T) {
+	l := newLab(t, "wget")
+	l.set(nil, "for word in first second; do until [ -f $word ]; do sleep 0.1; done; echo $word; done; sleep 600")
+	l.start()
+	l.awaitCheck("")
+	var held, refused atomic.Int32
+	cut, release := context.WithCancel(t.Context())
+	defer release()
+	l.outage.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength > int64(len("token-of-a\n")) { // it has output
+			held.Add(1)
+			<-cut.Done()
+			panic(http.ErrAbortHandler)
+		}
+		if r.URL.Query().Get("offset") == "6" {
+			refused.Add(1)
+		}
+		w.WriteHeader(http.StatusServiceUnavailable)
+	})))
+	require.NoError(t, os.WriteFile(l.path("first"), nil, 0o600))
+	l.await("the first word is under way", func() bool { return held.Load() == 1 })
+	l.kill("main")
+	l.start()
+	l.await("the next runner reports", func() bool { return refused.Load() > 0 })
+	require.NoError(t, os.WriteFile(l.path("second"), nil, 0o600))
+	l.await("the second word is under way", func() bool { return held.Load() == 2 })
+	l.kill("main")
+	l.outage.Store(nil)
+	release()
+	l.await("both requests have ended", func() bool {
+		return exec.Command("pgrep", "-f", "post-file "+l.dir+".*report").Run() != nil
+	})
+	l.start()
+	l.await("the output", func() bool { return len(l.output()) >= len("first\nsecond\n") })
+	require.Equal(t, "first\nsecond\n", l.output())
 }
 
 func TestInterruptedBatchCommandIsNotRepeated(t *testing.T) {

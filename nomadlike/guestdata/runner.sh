@@ -46,6 +46,7 @@ clock() { # sets now, in hundredths of a second
 
 call() { # PATH [FILE]: posts the token and the file to the host; the answer is in $answer
 	answer=$run/$role.answer
+	rm -f "$answer" # the request of a killed process may still write to it
 	set -- "$url/$1" "${2:-$run/token}"
 	if have curl; then
 		curl -qfs --noproxy '*' -m 40 -H Expect: --data-binary "@$2" "$1"
@@ -304,8 +305,9 @@ report() { # STATE: sends it with the next output, if the host lacks either
 	get $run/reported
 	[ "$word" != "$status" ] || [ "$sent" -lt "$end" ] || return 0
 	echo "$status" >$run/reported
-	{ cat $run/token && if [ "$sent" -lt "$end" ]; then read_log "$sent" | base64; fi; } >$run/post
-	if call "report?$status&offset=$((sent - zero))&oldest=$((oldest - zero))" $run/post && get "$answer"; then
+	post=$run/$$.post # the wget of a killed process reads its file again for each attempt
+	{ cat $run/token && if [ "$sent" -lt "$end" ]; then read_log "$sent" | base64; fi; } >"$post"
+	if call "report?$status&offset=$((sent - zero))&oldest=$((oldest - zero))" "$post" && get "$answer"; then
 		sent=$((zero + word))
 	else
 		: >$run/reported
@@ -467,6 +469,7 @@ finish() { # ends a run: sends the rest of the log and the result, and powers of
 role_main() {
 	trap 'woken=yes' USR1
 	echo $$ >$run/main.pid
+	rm -f $run/*.post
 	for old in "$lib"/*; do # of the instance that the image was made from
 		[ "$old" = "$own" ] || rm -rf "$old"
 	done

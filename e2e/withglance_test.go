@@ -176,6 +176,9 @@ func (g *glanceUser) shelve(t *testing.T) {
 	})
 	waitStatus(t, g.cloud, time.Minute, "SHELVED_OFFLOADED", g.instance)
 	g.pollImages("first-shelved active", "snap active", "tuesday active", "wednesday active")
+	var disk struct{ ID string }
+	g.stock.json(&disk, "image", "show", "first-shelved")
+	require.ErrorContains(t, images.Delete(t.Context(), g.image, disk.ID).ExtractErr(), "is protected")
 	g.act(`{"unshelve": null}`)
 	waitStatus(t, g.cloud, time.Minute, "ACTIVE", g.instance)
 	g.pollImages("snap active", "tuesday active", "wednesday active")

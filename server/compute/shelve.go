@@ -24,7 +24,9 @@ func (s *Service) Shelve(ctx context.Context, caller policy.Caller, id structs.I
 		return s.start(ctx, caller, op)
 	}
 	op.Args.OffloadAfter = s.OffloadAfter
-	return s.makeImage(ctx, caller, rd, ins, op, s.newImage(rd, ins, ins.Name+"-shelved", nil))
+	img := s.newImage(rd, ins, ins.Name+"-shelved", nil)
+	img.Protected = s.Images.Endpoint() != "" // an external service cannot know that it is the only disk
+	return s.makeImage(ctx, caller, rd, ins, op, img)
 }
 
 // ShelveOffload takes a shelved instance off its host at once.

@@ -410,6 +410,65 @@ func TestDeleteSparesTheOnlyDiskOfAnInstance(t *testing.T) {
 	w.ask(200, w.DemoToken(), http.MethodGet, "/v2/images/"+id, "", "")
 }
 
+// shelve gives an image to an instance whose host still has its guest, unless that is offloaded.
+func (w *harness) shelve(id string, vm instances.VMState) {
+	w.core.Write(func(tx *state.Txn) {
+		instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", DriverHealthy: true})
+		instances.PutClaim(tx, &instances.Claim{InstanceID: structs.InstanceID(id), HostID: "h"})
+		instances.PutInstance(tx, &instances.Instance{ID: structs.InstanceID(id), ProjectID: "p", HostID: "h", VM: vm,
+			Power: instances.PowerShutdown, ShelvedImageID: structs.ImageID(id)})
+	})
+}
+
+func TestGlanceKeepsTheImagesOfShelvedInstances(t *testing.T) {
+	t.Parallel()
+	w, ctx := newHarness(t), t.Context()
+	k := w.client.NewKeeper()
+	round := func() error {
+		w.now = w.now.Add(time.Minute)
+		return k.Round(ctx, w.core.Stale(), w.core)
+	}
+	remove := func(status int, id string) { w.ask(status, w.DemoToken(), http.MethodDelete, "/v2/images/"+id, "", "") }
+	var offloaded, shelved string // by a release that did not protect them
+	for id, vm := range map[*string]instances.VMState{&offloaded: instances.VMShelvedOffloaded,
+		&shelved: instances.VMShelved} {
+		*id = w.image(w.DemoToken(), raw, []byte("x"))
+		w.put(images.Image{ID: structs.ImageID(*id), Status: images.ImageActive})
+		w.shelve(*id, vm)
+	}
+	w.put(images.Image{ID: "hidden", Status: images.ImageActive})
+	w.shelve("hidden", instances.VMShelvedOffloaded)
+	w.down.Store(true)
+	require.ErrorContains(t, round(), "cannot protect image ")
+	w.down.Store(false)
+	require.NoError(t, round())
+	remove(403, offloaded)
+	remove(403, shelved)
+	require.NotNil(t, w.known("hidden"), "Glance may show it again")
+
+	w.ask(200, w.DemoToken(), http.MethodPatch, "/v2/images/"+shelved,
+		`[{"op": "replace", "path": "/protected", "value": false}]`, "application/openstack-images-v2.1-json-patch")
+	remove(204, shelved)
+	require.NoError(t, round())
+	require.Nil(t, w.known(shelved), "an offload would rely on it")
+
+	w.core.Write(func(tx *state.Txn) { images.DropImage(tx, structs.ImageID(offloaded)) }) // as an unshelve does
+	require.NoError(t, round())
+	w.ask(404, w.DemoToken(), http.MethodGet, "/v2/images/"+offloaded, "", "")
+}
+
+func TestCreateOfAProtectedImageIsUndone(t *testing.T) {
+	t.Parallel()
+	w := newHarness(t)
+	i := &images.Image{ID: structs.ImageID(nomadlike.NewUUID()), Visibility: "private", DiskFormat: "raw",
+		ContainerFormat: "bare", Protected: true}
+	undo, err := w.images.Create(t.Context(), withToken(w.DemoToken()), i)
+	require.NoError(t, err)
+	w.ask(403, w.DemoToken(), http.MethodDelete, "/v2/images/"+string(i.ID), "", "")
+	undo()
+	w.ask(404, w.DemoToken(), http.MethodGet, "/v2/images/"+string(i.ID), "", "")
+}
+
 // TestKeeper: images deleted in the state are deleted in Glance, too. Unused images are only
 // removed from the state, after a day.
 func TestKeeper(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
@@ -20,11 +19,14 @@ import (
 // retention is how long the state keeps an image that is neither used nor written.
 const retention = 24 * time.Hour
 
-// Keeper removes external images from the state, and from Glance if they are deleted. It runs on
-// the leader.
+// Keeper removes external images from the state, and from Glance if they are deleted. It also guards those of shelved
+// instances. It runs on the leader.
 type Keeper struct {
 	client *Client
 	unused map[structs.ImageID]disuse
+
+	nextGuard structs.Time
+	guarded   map[structs.ImageID]bool // by this leader
 
 	ofInstances instances.Tally[structs.ImageID]
 	seenVolumes state.Follower[volumes.Volume]
@@ -39,7 +41,8 @@ type disuse struct {
 
 // NewKeeper returns a keeper. Create a new one each time this server becomes leader.
 func (c *Client) NewKeeper() *Keeper {
-	return &Keeper{client: c, unused: map[structs.ImageID]disuse{}, jobs: map[structs.VolumeID][]volumes.Job{}}
+	return &Keeper{client: c, unused: map[structs.ImageID]disuse{}, guarded: map[structs.ImageID]bool{},
+		jobs: map[structs.VolumeID][]volumes.Job{}}
 }
 
 // roundPeriod is how often the leader checks for images to delete.
@@ -55,14 +58,14 @@ func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
 // that have been unused for the retention time. Failed deletions are retried in the next round.
 func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) error {
 	var req images.ImageForgetRequest
-	var failed error // the first one: in an outage all have the same cause
+	failed := k.guardShelved(ctx, rd, p) // only the first error is kept: in an outage all have the same cause
 	needed := k.neededImages(rd)
 	for i := range images.Images(rd) {
 		switch {
 		case !i.External:
 			continue
 		case i.Status == images.ImageDeleted:
-			if err := k.delete(ctx, i.ID); err != nil {
+			if err := k.delete(ctx, i); err != nil {
 				failed = cmp.Or(failed, fmt.Errorf("cannot delete image %s: %w", i.ID, err))
 				continue
 			}
@@ -72,6 +75,7 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 			}
 		}
 		delete(k.unused, i.ID)
+		delete(k.guarded, i.ID)
 		req.Images = append(req.Images, images.ImageVersion{ID: i.ID, IfIndex: i.ModifyIndex})
 	}
 	if len(req.Images) == 0 {
@@ -82,16 +86,16 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 }
 
 // delete deletes the image in Glance. It returns nil if no retry is needed.
-func (k *Keeper) delete(ctx context.Context, id structs.ImageID) error {
+func (k *Keeper) delete(ctx context.Context, i *images.Image) error {
 	g, err := k.client.ownSession(ctx)
 	if err == nil {
-		err = k.client.call(ctx, g, http.MethodDelete, path(id), nil, nil, nil)
+		err = k.client.remove(ctx, g, i)
 	}
 	switch structs.KindOf(err) {
 	case structs.KindNotFound:
 		return nil
 	case structs.KindForbidden:
-		k.client.log.Warn("the Image service refuses to delete an image (is it protected?)", "image", id)
+		k.client.log.Warn("the Image service refuses to delete an image (is it protected?)", "image", i.ID)
 		return nil
 	}
 	return err

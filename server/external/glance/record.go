@@ -124,6 +124,7 @@ func creation(i *images.Image) map[string]any {
 	body["id"], body["name"], body["visibility"] = i.ID, i.Name, i.Visibility
 	body["disk_format"], body["container_format"] = i.DiskFormat, i.ContainerFormat
 	body["min_disk"], body["min_ram"] = i.MinDiskGiB, i.MinMemoryMiB
+	body["protected"] = i.Protected
 	return body
 }
 

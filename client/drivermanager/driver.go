@@ -370,6 +370,13 @@ func (d *Driver) configured() bool {
 	return d.client != nil
 }
 
+// Settings returns the settings that a new process would get.
+func (d *Driver) Settings() []byte {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.raw
+}
+
 // permanent reports whether the driver would refuse the same configuration again.
 func permanent(err error) bool {
 	return driver.KindOf(err) == driver.KindInvalid && !driver.Retryable(err)

@@ -12,7 +12,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
 	"github.com/kilonova-cloud/kilonova/command/agent/membership"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // keepMigrationCertificates keeps the certificates of live migration and accepts migrations, if the configuration asks
@@ -41,12 +43,23 @@ func (a *agent) keepMigrationCertificates(ctx context.Context, host structs.Host
 		bind = ""
 	}
 	a.migration = &membership.Migration{Member: a.member, Dir: membership.MigrationDir(dir), HostID: host,
-		Names:  slices.Compact([]string{own, cmp.Or(plugin.Inbound, own)}),
-		Listen: net.JoinHostPort(bind, strconv.Itoa(firewall.Libvirt.First)),
+		Names:   slices.Compact([]string{own, cmp.Or(plugin.Inbound, own)}),
+		Listen:  net.JoinHostPort(bind, strconv.Itoa(firewall.Libvirt.First)),
+		Permits: a.migrationPermit,
 		Dial: func(ctx context.Context) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", cmp.Or(plugin.Socket, libvirt.Socket()))
 		}}
 	a.goRun(func() { a.migration.Run(ctx) })
+}
+
+// migrationPermit is gate.Permits. It asks for the driver's settings each time, because a reload can change them.
+func (a *agent) migrationPermit(instanceID string) (*gate.Permit, error) {
+	c, err := libvirt.ParseConfig(&driver.Configuration{Settings: a.drivers.drivers[""].Settings(),
+		DataDir: driverDir(a.config, a.drivers.name)})
+	if err != nil {
+		return nil, err
+	}
+	return c.Permit(instanceID)
 }
 
 // trustMigrationPeers is client.Config.TrustPeers. After a failure the migration may still work, as it does over SSH.

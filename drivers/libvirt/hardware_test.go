@@ -18,6 +18,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain/domaintest"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -26,6 +27,7 @@ var startAll = flag.Bool("start-all", false, "TestHardwareCases also starts and 
 // workbench gives plans to libvirt directly, without the driver's lifecycle.
 type workbench struct {
 	bed      *testBed
+	host     *host
 	session  *session
 	platform *domain.Host
 	owner    fileOwner
@@ -35,6 +37,7 @@ func newWorkbench(t *testing.T) *workbench {
 	w := &workbench{bed: realBed(t)}
 	h, err := w.bed.driver(t).configured()
 	require.NoError(t, err)
+	w.host = h
 	w.platform, w.owner, err = h.platform(t.Context())
 	require.NoError(t, err)
 	w.session, err = h.slow.session(t.Context())
@@ -110,6 +113,30 @@ func (w *workbench) startAndSuspend(t *testing.T, handle golibvirt.Domain) {
 	require.NoError(t, err)
 }
 
+// requireMayArrive checks that the gate of a destination knows all that the driver and libvirt put in a definition.
+func (w *workbench) requireMayArrive(t *testing.T, plan *domain.Plan, handle golibvirt.Domain) {
+	text, err := w.session.DomainGetXMLDesc(handle, golibvirt.DomainXMLMigratable)
+	require.NoError(t, err)
+	permit := w.host.permit(plan.Spec, plan.Host)
+	for _, file := range permit.Files {
+		permit.Files = append(permit.Files, filepath.Join(plan.Dir, filepath.Base(file)))
+	}
+	stays := false
+	for _, disk := range plan.Disks {
+		permit.Files = append(permit.Files, disk.Path)
+		if disk.Pool != nil {
+			permit.Reached = append(permit.Reached, disk.Pool.ConfigFile)
+		}
+		stays = stays || disk.Base != nil // it would lose that on the way
+	}
+	err = gate.Permits(func(string) (*gate.Permit, error) { return permit, nil }).Check(text)
+	if stays || strings.Contains(text, "type='hostdev'") {
+		require.Error(t, err)
+	} else {
+		require.NoError(t, err, text)
+	}
+}
+
 // TestHardwareCases defines each golden case that this host supports.
 func TestHardwareCases(t *testing.T) {
 	w := newWorkbench(t)
@@ -139,10 +166,12 @@ func TestHardwareCases(t *testing.T) {
 				t.Skip("the case needs other hardware or firmware")
 			}
 			handle := w.define(t, plan)
+			w.requireMayArrive(t, plan, handle)
 			// The others need KVM, more processors, taps, volumes or the right to lock memory.
 			if *startAll && plan.Host.VirtType == "qemu" && plan.Spec.Placement == nil &&
 				plan.Spec.Interfaces == nil && plan.Spec.Volumes == nil && c.Name != "locked-memory" {
 				w.startAndSuspend(t, handle)
+				w.requireMayArrive(t, plan, handle)
 			}
 		})
 	}

@@ -31,6 +31,9 @@ type testHost struct {
 
 func (b *testBed) host(t testing.TB, settings map[string]any) *testHost {
 	h := &testHost{t: t, bed: b, settings: b.ownDirs(t), Driver: New(testLogger(t))}
+	if b.address != "" {
+		h.openGate(settings)
+	}
 	h.configure(settings)
 	t.Cleanup(func() {
 		all, err := h.List(context.Background())

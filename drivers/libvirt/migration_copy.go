@@ -100,7 +100,9 @@ func escaped(text string) string {
 // relocate points the devices of a guest at what the destination has prepared. It returns the names of
 // the disks to copy.
 func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []string) {
-	d.Devices.Emulator = k.Dest.Emulator
+	if d.OS.Type.Arch == domain.Arch { // the handshake has no other emulator
+		d.Devices.Emulator = k.Dest.Emulator
+	}
 	for i := range d.Devices.Disks {
 		disk := &d.Devices.Disks[i]
 		if v := k.Dest.volume(domain.VolumeID(disk)); v != nil {
@@ -135,6 +137,7 @@ func (h *host) relocate(d *libvirtxml.Domain, g *guest, k *handshake) (copied []
 	return copied
 }
 
+// transferParams returns the arguments of a migration. The gate of an older destination refuses further parameters.
 func (h *host) transferParams(k *handshake, text string, copied []string) ([]golibvirt.TypedParam,
 	golibvirt.DomainMigrateFlags) {
 	var params []golibvirt.TypedParam

@@ -43,7 +43,7 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 	if err := h.prepareFolder(ctx, req.InstanceRef); err != nil {
 		return err
 	}
-	err = errors.Join(atomicfile.Write(f.incoming(), nil, 0o600), removeFiles(h.probeFile(req.InstanceID)))
+	err = errors.Join(h.expect(ctx, req.Spec), removeFiles(h.probeFile(req.InstanceID)))
 	if err == nil {
 		err = h.prepareDisks(ctx, req.Spec, &k.Source)
 	}

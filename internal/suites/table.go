@@ -167,7 +167,7 @@ var table = []suite{
 		name: "long", when: byHand, estimate: 6 * time.Hour,
 		own: "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
 		setup: []string{build, "scripts/deps/install services", "scripts/deps/install aws",
-			"scripts/deps/install long"},
+			"scripts/deps/install long", tickingGuest},
 		steps: []step{
 			{name: "e2e", command: e2e + "-timeout 3h -long", tests: "^Test(" + onlyLong + ")"},
 			{name: "deeper", command: e2e + "-timeout 3h -parallel 2 -long", tests: "^Test(" + deeperWithLong + ")"},
@@ -176,6 +176,8 @@ var table = []suite{
 			{name: "repeated", command: race + "-p 1 -count=10 ./nomadlike/cluster ./nomadlike/fsm"},
 			{name: "repeated-client", command: race + "-p 1 -count=10 ./client/..."},
 			{name: "hardware", command: race + "./drivers/libvirt -run HardwareCases -start-all"},
+			{name: "gate-13", command: onDebian13 + "./drivers/libvirt -built-guest -start-all -skip Cases/aarch64 " +
+				"-run 'HardwareCases|Permit|UEFIGuest|LiveMigration(Keeps|OfAWriting|IsForced|IsAborted)'"},
 			{name: "arm64", command: race + "./drivers/libvirt -run AArch64Debian -arm64"},
 			{name: "local", command: race + "./client/volume/local -long -seeds 200"},
 			{name: "shared", command: race + "-p 1 ./client/volume/nfs ./client/volume/ceph -long"},

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -21,6 +22,8 @@ type Migration struct {
 	// Listen is the address at which other hosts expect libvirt, and Dial connects to this host's.
 	Listen string
 	Dial   func(context.Context) (net.Conn, error)
+	// Permits says which guests may arrive.
+	Permits gate.Permits
 
 	mu sync.Mutex // held by Update
 }

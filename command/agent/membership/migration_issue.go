@@ -12,8 +12,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// A client of libvirtd is root on its host. So the hosts share no CA for live migration. Each has its own
-// for each end of a connection, and trusts that of another host only while a guest moves between the two. QEMU has
+// The source of a live migration starts a guest on its destination. So the hosts share no CA for that. Each has its
+// own for each end of a connection, and trusts that of another host only while a guest moves between the two. QEMU has
 // further ones: a guest that breaks out must not be able to log in to a libvirtd.
 
 // migrationCA begins the names of these CAs.

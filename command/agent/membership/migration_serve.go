@@ -15,11 +15,13 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
-// The agent accepts libvirt's TLS connections in place of libvirtd. That could learn of other CAs only by a reload,
-// which frees the credentials of the handshakes that are going on, and so can crash it.
+// The agent accepts libvirt's TLS connections in place of libvirtd, and passes them through a gate. libvirtd could
+// learn of other CAs only by a reload, which frees the credentials of the handshakes that are going on, and so can
+// crash it.
 
 const (
 	maxMigrationConnections = 256
@@ -94,7 +96,8 @@ func (c *Migration) forward(ctx context.Context, peer *tls.Conn) {
 		end()
 	}()
 	go func() {
-		if _, err := io.Copy(libvirt, peer); !errors.Is(err, os.ErrDeadlineExceeded) {
+		err := gate.Relay(libvirt, peer, c.Permits, c.Member.cfg.Logger.With("from", peer.RemoteAddr()))
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			end()
 		}
 	}()

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"io"
 	"net"
 	"testing"
@@ -65,10 +66,16 @@ func TestLibvirtIsReachedOnlyFromTheSourceOfAMigration(t *testing.T) {
 	conn, err := connect(0)
 	require.NoError(t, err)
 	libvirt := <-reached
-	_, err = io.WriteString(conn, "?")
+	call := func(procedure uint32) [7]uint32 { return [7]uint32{28, 0x20008086, 1, procedure} }
+	const defineDomain, listLogins = 11, 66
+	require.NoError(t, binary.Write(conn, binary.BigEndian, [][7]uint32{call(defineDomain), call(listLogins)}))
+	var passed [7]uint32
+	require.NoError(t, binary.Read(libvirt, binary.BigEndian, &passed))
+	require.Equal(t, call(listLogins), passed)
+	refusal := make([]byte, 1000)
+	n, err := conn.Read(refusal)
 	require.NoError(t, err)
-	_, err = libvirt.Read(make([]byte, 1))
-	require.NoError(t, err)
+	require.Contains(t, string(refusal[:n]), "procedure 11 is not allowed")
 
 	certify("own")
 	_, err = io.WriteString(libvirt, "!")

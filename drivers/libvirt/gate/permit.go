@@ -1,0 +1,172 @@
+package gate
+
+import (
+	"cmp"
+	"encoding/xml"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+)
+
+// Permit has what the definition of an arriving guest may name on this host. Nothing in it may come from the source.
+type Permit struct {
+	Emulators []string `json:"emulators"`
+	// Files are the guest's own files, devices and sockets. libvirtd may create them, and give them to QEMU's user.
+	Files []string `json:"files"`
+	// Reached are paths that only QEMU opens, with its own rights: sockets of servers, and Ceph's configuration.
+	Reached []string `json:"reached"`
+	Taps    []string `json:"taps"`
+}
+
+// children has all that an element of a name may contain. Below other elements nothing reaches the host but by a path.
+// Missing on purpose are, among others, host devices, file systems, scripts and the addresses of a tap.
+var children = words(map[string]string{
+	"domain": `name uuid genid title description metadata memory currentMemory memoryBacking memtune vcpu cputune
+		numatune iothreads iothreadids resource sysinfo os features cpu clock on_poweroff on_reboot on_crash pm perf
+		devices seclabel`,
+	"os": "type firmware loader nvram kernel initrd cmdline boot bootmenu bios smbios",
+	"devices": `emulator disk controller interface serial console channel input graphics audio sound video redirdev
+		hub watchdog memballoon rng panic tpm iommu`,
+	"disk": "driver source backingStore target auth encryption iotune serial readonly shareable boot alias address",
+	// The driver moves no disk with a base image.
+	"backingStore": "",
+	"interface":    "mac source target model driver mtu bandwidth link boot alias address",
+	"source":       "host auth encryption config identity initiator reconnect seclabel",
+	"seclabel":     "label imagelabel", // libvirtd replaces dynamic ones
+
+	// libvirt would take the text of their children for their own.
+	"uuid": "", "emulator": "", "loader": "", "nvram": "", "kernel": "", "initrd": "",
+})
+
+// choices has the values that an attribute may have, by element and attribute. "-" stands for none.
+var choices = map[string]map[string][]string{
+	"domain":    words(map[string]string{"type": "kvm qemu"}),
+	"seclabel":  words(map[string]string{"type": "- dynamic"}), // others choose QEMU's user, or leave it unconfined
+	"disk":      words(map[string]string{"type": "file block network", "device": "disk cdrom"}),
+	"source":    words(map[string]string{"protocol": "- nbd rbd iscsi nfs"}),
+	"interface": words(map[string]string{"type": "ethernet vhostuser"}),
+	"serial":    words(map[string]string{"type": "- unix"}), // a disk's serial has none
+	"console":   words(map[string]string{"type": "unix"}),
+	"channel":   words(map[string]string{"type": "unix spicevmc"}),
+	"redirdev":  words(map[string]string{"type": "spicevmc"}),
+	"graphics":  words(map[string]string{"type": "vnc spice"}),
+	"audio":     words(map[string]string{"type": "none spice"}),
+	"backend":   words(map[string]string{"type": "- emulator", "model": "- random"}), // of a TPM, and of an RNG
+}
+
+// pathAttributes are paths even without a slash, because libvirtd runs in the root directory.
+var pathAttributes = []string{"file", "path", "dev", "dir", "socket", "template", "evdev", "rendernode"}
+
+// noPaths has the attributes that only look like paths.
+var noPaths = []string{"target@dev", "boot@dev", "source@name", "auth@username", "iqn@name", "clock@timezone"}
+
+func words(lists map[string]string) map[string][]string {
+	split := map[string][]string{}
+	for key, list := range lists {
+		split[key] = strings.Fields(list)
+	}
+	return split
+}
+
+func (p *Permit) check(e *element) error {
+	name := e.Name.Local
+	known, limited := children[e.parent.Name.Local]
+	// A namespace is the way to QEMU's command line.
+	if e.Name.Space != "" || (limited && !slices.Contains(known, name)) {
+		return fmt.Errorf("the element %.200s is not allowed", e.path())
+	}
+	if name == "metadata" && e.parent.Name.Local == "domain" { // libvirt does not read it
+		return nil
+	}
+	for attribute, allowed := range choices[name] {
+		if value := e.attribute(attribute); !slices.Contains(allowed, cmp.Or(value, "-")) {
+			return notAllowed(e, "@"+attribute, value)
+		}
+	}
+	for _, a := range e.Attr {
+		if !p.allowsAttribute(e, a) {
+			return notAllowed(e, "@"+a.Name.Local, a.Value)
+		}
+	}
+	if !p.allowsText(name, string(e.text)) {
+		return notAllowed(e, "", string(e.text))
+	}
+	for _, child := range e.children {
+		if err := p.check(child); err != nil {
+			return err
+		}
+	}
+	switch {
+	case name == "backend" && e.parent.Name.Local == "rng" && (e.children != nil || string(e.text) != "/dev/urandom"):
+		return notAllowed(e, "", string(e.text))
+	case name == "disk":
+		return checkChain(e)
+	case name == "interface" && e.attribute("type") == "ethernet":
+		return p.checkTap(e)
+	}
+	return nil
+}
+
+func notAllowed(e *element, attribute, value string) error {
+	return fmt.Errorf("%.200s%.50s may not be %.200q", e.path(), attribute, value)
+}
+
+func (p *Permit) allowsAttribute(e *element, a xml.Attr) bool {
+	key := e.Name.Local + "@" + a.Name.Local
+	// libvirtd also makes paths out of names, such as that of a channel.
+	isPath := slices.Contains(pathAttributes, a.Name.Local) || strings.Contains(a.Value, "/")
+	switch {
+	case a.Name.Space != "":
+		return false
+	case !isPath || slices.Contains(noPaths, key):
+		return true
+	case key == "nvram@template":
+		return isFirmware(a.Value)
+	case key == "host@socket", key == "config@file", key == "source@path" && e.parent.Name.Local == "interface":
+		return slices.Contains(p.Reached, a.Value)
+	}
+	return slices.Contains(p.Files, a.Value)
+}
+
+func (p *Permit) allowsText(name, text string) bool {
+	if text == "" {
+		return true
+	}
+	switch name {
+	case "emulator":
+		return slices.Contains(p.Emulators, text)
+	case "kernel", "initrd", "nvram":
+		return slices.Contains(p.Files, text)
+	case "loader":
+		return isFirmware(text)
+	}
+	return true
+}
+
+// isFirmware reports whether a file is among the public ones of packages. libvirt has chosen it on the source.
+func isFirmware(file string) bool {
+	return strings.HasPrefix(file, "/usr/share/") && path.Clean(file) == file
+}
+
+// checkChain refuses a disk whose header libvirtd would read, to give QEMU the files that it names.
+func checkChain(disk *element) error {
+	for _, driver := range disk.named("driver") {
+		if driver.attribute("type") != "raw" && disk.named("backingStore") == nil {
+			return fmt.Errorf("%s is not raw, and lacks an empty backingStore", disk.path())
+		}
+	}
+	return nil
+}
+
+// checkTap refuses an interface that is not on one of the guest's taps, as the agent has made them.
+func (p *Permit) checkTap(nic *element) error {
+	targets := nic.named("target")
+	if len(targets) != 1 || targets[0].attribute("managed") != "no" {
+		return fmt.Errorf("%s needs one target that libvirt does not manage", nic.path())
+	}
+	if tap := targets[0].attribute("dev"); !slices.Contains(p.Taps, tap) {
+		return notAllowed(targets[0], "@dev", tap)
+	}
+	return nil
+}

@@ -35,7 +35,7 @@ import (
 //	host          the name of the machine that made the folder
 //	host-id       its id, which outlasts a change of the name
 //	operation     the id of the operation that made the disks
-//	incoming      exists while the disks are being filled by a live migration; has the guest's permit
+//	incoming      exists while the disks are being filled by a live migration
 //	backup-N.*    the copy of a running guest's disk, while OpenDisks or Snapshot needs it (scratch.go)
 //	backup.sock   where QEMU exports those disks itself (pull.go)
 //	started       touched when the guest was started

@@ -118,14 +118,17 @@ func (w *workbench) requireMayArrive(t *testing.T, plan *domain.Plan, handle gol
 	text, err := w.session.DomainGetXMLDesc(handle, golibvirt.DomainXMLMigratable)
 	require.NoError(t, err)
 	permit := w.host.permit(plan.Spec, plan.Host)
+	permit.Emulators = append(permit.Emulators, "/usr/bin/qemu-system-aarch64") // its case leaves that to libvirt
 	for _, file := range permit.Files {
 		permit.Files = append(permit.Files, filepath.Join(plan.Dir, filepath.Base(file)))
 	}
 	stays := false
 	for _, disk := range plan.Disks {
-		permit.Files = append(permit.Files, disk.Path)
+		permit.Files, permit.Secrets = append(permit.Files, disk.Path), append(permit.Secrets, disk.Secret)
 		if disk.Pool != nil {
 			permit.Reached = append(permit.Reached, disk.Pool.ConfigFile)
+			permit.Remote = append(permit.Remote, gate.Remote{Protocol: "rbd", Name: disk.Pool.Name, Prefix: true})
+			permit.Secrets = append(permit.Secrets, disk.Pool.Secret)
 		}
 		stays = stays || disk.Base != nil // it would lose that on the way
 	}

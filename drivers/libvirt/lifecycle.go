@@ -300,7 +300,7 @@ func (h *host) removeDisks(ctx context.Context, id string) error {
 	}
 	if err == nil {
 		err = errors.Join(h.credentials.remove(id), h.unrescued.remove(id), h.departures.remove(id),
-			removeFiles(h.probeFile(id)))
+			h.cfg.permits().remove(id), removeFiles(h.probeFile(id)))
 	}
 	return cmp.Or(fileError(describe("remove the disks of", id), err), h.setSecrets(ctx, id, ""),
 		h.releaseUnits(ctx, id))

@@ -240,7 +240,8 @@ func (d *Driver) FinishMigration(ctx context.Context, req *driver.MigrateRequest
 	}
 	h.setClock(g.id)
 	h.protectVolumes(ctx, g.id)
-	return fileError(describe("finish the migration of", g.id), errors.Join(err, removeFiles(g.folder.incoming())))
+	err = errors.Join(err, removeFiles(g.folder.incoming()), h.cfg.permits().remove(g.id))
+	return fileError(describe("finish the migration of", g.id), err)
 }
 
 // RollbackMigration removes what PrepareMigration made, after the end of a copy that is under way.

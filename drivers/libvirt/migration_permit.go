@@ -4,8 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
@@ -13,27 +17,33 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// expect marks a folder as waiting for its guest. The mark is the guest's permit, which the agent's gate reads.
+func (c *Config) permits() records { return records(filepath.Join(c.StateDir, "permits")) }
+
+// expect marks a folder as waiting for its guest, and writes the permit that the agent's gate reads.
 func (h *host) expect(ctx context.Context, spec *driver.InstanceSpec) error {
 	platform, _, err := h.platform(ctx)
 	if err != nil {
 		return err
 	}
+	if err := atomicfile.Write(newFolder(h.cfg.InstancesDir, spec.InstanceID).incoming(), nil, 0o600); err != nil {
+		return err
+	}
 	data, _ := json.Marshal(h.permit(spec, platform)) // of strings
-	return atomicfile.Write(newFolder(h.cfg.InstancesDir, spec.InstanceID).incoming(), data, 0o600)
+	return h.cfg.permits().write(spec.InstanceID, data)
 }
 
-// permit lists what an arriving guest may use. It does not use the handshake, which others have had in their hands.
-// It names each file, because the folder also has the driver's records, and the permit itself.
+// permit lists what an arriving guest may use. It does not use the handshake, which the source and the servers
+// can change. It names each file, because the folder also has the driver's records.
 func (h *host) permit(spec *driver.InstanceSpec, platform *domain.Host) *gate.Permit {
 	id := spec.InstanceID
 	f := newFolder(h.cfg.InstancesDir, id)
-	p := &gate.Permit{Emulators: []string{platform.Emulator}}
+	p := &gate.Permit{Emulators: []string{platform.Emulator}, Secrets: domain.SecretUUIDs(spec)}
+	p.ReadOnly = []string{f.file(isoFile)} // a link into the cache of images
 	if other := platform.AArch64; other != nil {
 		p.Emulators = append(p.Emulators, other.Emulator)
 	}
 	for _, name := range []string{
-		isoFile, configFile, kernelFile, ramdiskFile, domain.ConsoleLog, domain.NVRAM, domain.SecureNVRAM,
+		configFile, kernelFile, ramdiskFile, domain.ConsoleLog, domain.NVRAM, domain.SecureNVRAM,
 	} {
 		p.Files = append(p.Files, f.file(name))
 	}
@@ -47,18 +57,10 @@ func (h *host) permit(spec *driver.InstanceSpec, platform *domain.Host) *gate.Pe
 	}
 	if pool := h.storage.pool; pool != nil {
 		p.Reached = append(p.Reached, pool.ConfigFile)
+		p.Remote = append(p.Remote, gate.Remote{Protocol: "rbd", Name: pool.Pool + "/" + id + "_", Prefix: true})
 	}
 	for _, v := range spec.Volumes {
-		switch unit := domain.UnitPath(id, &v); {
-		case unit != "":
-			p.Files = append(p.Files, unit)
-		case v.File != nil:
-			p.Files = append(p.Files, v.File.Path)
-		case v.Block != nil:
-			p.Files = append(p.Files, v.Block.Path)
-		case v.NBD != nil:
-			p.Reached = append(p.Reached, v.NBD.Socket)
-		}
+		permitVolume(p, id, &v)
 	}
 	for _, nic := range spec.Interfaces {
 		switch {
@@ -71,19 +73,44 @@ func (h *host) permit(spec *driver.InstanceSpec, platform *domain.Host) *gate.Pe
 	return p
 }
 
+func permitVolume(p *gate.Permit, instanceID string, v *driver.Volume) {
+	disk := &libvirtxml.DomainDisk{Source: &libvirtxml.DomainDiskSource{}}
+	domain.MoveVolume(disk, instanceID, v) // as the source will
+	switch source := disk.Source; {
+	case source.File != nil && (v.ReadOnly || v.CDROM):
+		p.ReadOnly = append(p.ReadOnly, source.File.File)
+	case source.File != nil:
+		p.Files = append(p.Files, source.File.File)
+	case source.Block != nil:
+		p.Files = append(p.Files, source.Block.Dev)
+	case source.Network != nil:
+		remote := gate.Remote{Protocol: source.Network.Protocol, Name: source.Network.Name}
+		for _, server := range source.Network.Hosts {
+			remote.Hosts = append(remote.Hosts, server.Name)
+			p.Reached = append(p.Reached, server.Socket)
+		}
+		p.Remote = append(p.Remote, remote)
+	}
+}
+
 // Permit is gate.Permits for the driver with this configuration.
 func (c *Config) Permit(instanceID string) (*gate.Permit, error) {
-	mark := newFolder(c.InstancesDir, instanceID).incoming()
-	if !isInstanceID(instanceID) || !isFile(mark) {
+	f := newFolder(c.InstancesDir, instanceID)
+	if !isInstanceID(instanceID) || !isFile(f.incoming()) {
 		return nil, fmt.Errorf("it does not expect the instance %.50q", instanceID)
 	}
-	data, err := os.ReadFile(mark)
+	// The QEMU of an earlier attempt could write the folder, and libvirtd would follow a link.
+	entries, err := os.ReadDir(f.path())
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Type() == fs.ModeSymlink }) {
+		return nil, fmt.Errorf("the folder of instance %s has a symbolic link", instanceID)
+	}
+	data, err := c.permits().read(instanceID)
 	if err != nil {
 		return nil, err
 	}
 	p := &gate.Permit{}
-	if err := json.Unmarshal(data, p); err != nil {
-		return nil, fmt.Errorf("its preparation for instance %s is not valid; try again", instanceID)
-	}
-	return p, nil
+	return p, json.Unmarshal(data, p)
 }

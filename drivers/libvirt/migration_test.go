@@ -43,6 +43,9 @@ func (m *move) prepare() *move {
 // check does the steps before the transfer.
 func (m *move) check() *move {
 	t, spec := m.t, next(m.spec)
+	if image := m.spec.Image; image != nil && image.DiskFormat == "iso" { // the agent fetches only such an image
+		spec.Image = image
+	}
 	m.req = &driver.MigrateRequest{InstanceRef: spec.InstanceRef, Spec: spec, Destination: m.to.bed.address}
 	check := func(f func(context.Context, *driver.MigrateRequest) (*driver.MigrateCheck, error), p *driver.Placement) {
 		spec.Placement = p

@@ -366,6 +366,7 @@ role_stop() { # when the guest shuts down
 	[ ! -d /run/systemd/system ] || [ "$(systemctl is-system-running)" = stopping ] || exit 0
 	: >$run/stopped
 	! alive main || kill -KILL "$word"
+	rm -f $run/*.post
 	stop_command
 	[ ! -f $run/finished ] || exit 0
 	measure

@@ -40,6 +40,20 @@ func secretUUID(instanceID, volumeID, kind string) string {
 	return uuid.NewSHA1(uuid.NameSpaceURL, []byte(SecretPrefix(instanceID, volumeID)+kind)).String()
 }
 
+// SecretUUIDs returns the UUIDs of all secrets that the domain of an instance can name.
+func SecretUUIDs(spec *driver.InstanceSpec) (all []string) {
+	owners := []string{ownSecrets}
+	for _, v := range spec.Volumes {
+		owners = append(owners, v.ID)
+	}
+	for _, owner := range owners {
+		for _, kind := range []string{secretLUKS, secretCeph, secretISCSI, secretTPM} {
+			all = append(all, secretUUID(spec.InstanceID, owner, kind))
+		}
+	}
+	return all
+}
+
 func newSecret(instanceID, volumeID, kind string, value []byte) Secret {
 	id := SecretPrefix(instanceID, volumeID) + kind
 	usage := &libvirtxml.SecretUsage{Type: kind}

@@ -56,7 +56,7 @@ func (e *element) named(name string) (found []*element) {
 	return found
 }
 
-// attribute returns "" for one that is missing. libvirt refuses one that is given twice.
+// attribute returns the value of an attribute, or "". libvirt refuses an element that has the same attribute twice.
 func (e *element) attribute(name string) string {
 	for _, a := range e.Attr {
 		if a.Name.Local == name {

@@ -93,8 +93,8 @@ func (permits Permits) checkPhase(args *decoder) error {
 
 // harmless has the parameters that may have any value.
 var harmless = []string{
-	golibvirt.MigrateParamBandwidth, golibvirt.MigrateParamDestName, golibvirt.MigrateParamListenAddress,
-	golibvirt.MigrateParamMigrateDisks, golibvirt.MigrateParamParallelConnections, golibvirt.MigrateParamTLSDestination,
+	golibvirt.MigrateParamBandwidth, golibvirt.MigrateParamListenAddress, golibvirt.MigrateParamMigrateDisks,
+	golibvirt.MigrateParamParallelConnections, golibvirt.MigrateParamTLSDestination,
 }
 
 func (permits Permits) checkParameter(p parameter) error {
@@ -102,6 +102,8 @@ func (permits Permits) checkParameter(p parameter) error {
 	case p.name == golibvirt.MigrateParamDestXML, p.name == golibvirt.MigrateParamPersistXML:
 		return permits.Check(p.text)
 	case p.name == golibvirt.MigrateParamURI && strings.HasPrefix(p.text, "tcp:"): // other kinds name a file
+		return nil
+	case p.name == golibvirt.MigrateParamDestName && isName(p.text):
 		return nil
 	case slices.Contains(harmless, p.name):
 		return nil

@@ -20,7 +20,9 @@ const guest = `<domain type='kvm'><name>n</name><uuid>u</uuid>
 <devices><emulator>/usr/bin/qemu</emulator>
 <disk type='file' device='disk'><driver type='qcow2'/><source file='/i/disk'/><backingStore/><target dev='vda'/></disk>
 <disk type='network' device='disk'><source protocol='nbd' name='a/b'><host socket='/run/v.nbd'/></source></disk>
-<interface type='ethernet'><target dev='tap1' managed='no'/></interface>
+<disk type='network' device='disk'><source protocol='rbd' name='pool/u_root'><auth><secret uuid='s'/></auth></source>
+</disk><disk type='file' device='cdrom'><source file='/i/iso'><seclabel model='dac' relabel='no'/></source><readonly/>
+</disk><interface type='ethernet'><target dev='tap1' managed='no'/></interface>
 <interface type='vhostuser'><source type='unix' path='/run/switch'/></interface>
 <serial type='unix'><source path='/i/serial'/><log file='/i/log'/></serial>
 <channel type='unix'><target type='virtio' name='agent'/></channel>
@@ -32,7 +34,9 @@ func permits(id string) (*Permit, error) {
 		return nil, errors.New("unexpected")
 	}
 	return &Permit{Emulators: []string{"/usr/bin/qemu"}, Files: []string{"/i/disk", "/i/nvram", "/i/serial", "/i/log"},
-		Reached: []string{"/run/v.nbd", "/run/switch"}, Taps: []string{"tap1"}}, nil
+		Reached: []string{"/run/v.nbd", "/run/switch"}, Taps: []string{"tap1"}, ReadOnly: []string{"/i/iso"},
+		Secrets: []string{"s"}, Remote: []Remote{{Protocol: "nbd", Name: "a/b", Hosts: []string{""}},
+			{Protocol: "rbd", Name: "pool/u_", Prefix: true}}}, nil
 }
 
 func TestDefinitions(t *testing.T) {
@@ -66,6 +70,18 @@ func TestDefinitions(t *testing.T) {
 		{"type='file'", "type='volume'", "disk@type"},
 		{"<backingStore/>", "", "lacks an empty backingStore"},
 		{"<backingStore/>", "<backingStore><source file='/i/disk'/></backingStore>", "backingStore/source"},
+		{"<readonly/>", "", "source@file"},
+		{"relabel='no'", "relabel='yes'", "source@file"},
+		{"/i/log", "/i/iso", "log@file"},
+		{"<name>", "<name>../", "domain/name"},
+		{"a/b", "a/bc", "not the guest's"},
+		{"pool/u_", "pool/v_", "not the guest's"},
+		{"<auth>", "<host name='other'/><auth>", "not the guest's"},
+		{"<auth>", "<identity user='root'/><auth>", "identity@user"},
+		{"uuid='s'", "uuid='t'", "secret@uuid"},
+		{"uuid='s'", "usage='t'", "secret@usage"},
+		{"<devices>", "<devices><graphics type='vnc'><gl enable='yes'/></graphics>", "graphics/gl"},
+		{"<devices>", "<devices><video><driver name='vhostuser'/></video>", "driver@name"},
 		{"'nbd'", "'ssh'", "source@protocol"},
 		{"/run/v.nbd", "/run/other.nbd", "host@socket"},
 		{"'ethernet'", "'bridge'", "interface@type"},
@@ -149,6 +165,7 @@ func TestCalls(t *testing.T) {
 		{phase(procMigratePrepare, "destination_xml", greedy, ""), "source@file"},
 		{phase(procMigratePrepare, "persistent_xml", greedy, ""), "source@file"},
 		{phase(procMigratePrepare, "migrate_uri", "unix:/x", ""), "migrate_uri"},
+		{phase(procMigratePrepare, "destination_name", "../x", ""), "destination_name"},
 		{phase(procMigratePrepare, "disks_uri", "unix:/x", ""), "disks_uri"},
 		{phase(procMigrateFinish, "destination_name", "n", cookie(guest+greedy)), "source@file"},
 	} {

@@ -14,13 +14,26 @@ type Permit struct {
 	Emulators []string `json:"emulators"`
 	// Files are the guest's own files, devices and sockets. libvirtd may create them, and give them to QEMU's user.
 	Files []string `json:"files"`
+	// ReadOnly are files that other guests use too, and that must keep their owner.
+	ReadOnly []string `json:"read_only"`
 	// Reached are paths that only QEMU opens, with its own rights: sockets of servers, and Ceph's configuration.
 	Reached []string `json:"reached"`
+	Remote  []Remote `json:"remote"`
+	Secrets []string `json:"secrets"` // UUIDs
 	Taps    []string `json:"taps"`
 }
 
-// children has all that an element of a name may contain. Below other elements nothing reaches the host but by a path.
-// Missing on purpose are, among others, host devices, file systems, scripts and the addresses of a tap.
+// Remote is a disk that QEMU reaches through the network.
+type Remote struct {
+	Protocol string `json:"protocol"`
+	Name     string `json:"name"`
+	// Prefix permits each name that begins with Name.
+	Prefix bool     `json:"prefix"`
+	Hosts  []string `json:"hosts"`
+}
+
+// children limits what an element may contain. An element without an entry may contain anything that passes the other
+// checks. Missing on purpose are, among others, host devices, file systems, scripts and the addresses of a tap.
 var children = words(map[string]string{
 	"domain": `name uuid genid title description metadata memory currentMemory memoryBacking memtune vcpu cputune
 		numatune iothreads iothreadids resource sysinfo os features cpu clock on_poweroff on_reboot on_crash pm perf
@@ -33,10 +46,11 @@ var children = words(map[string]string{
 	"backingStore": "",
 	"interface":    "mac source target model driver mtu bandwidth link boot alias address",
 	"source":       "host auth encryption config identity initiator reconnect seclabel",
+	"graphics":     "listen",
 	"seclabel":     "label imagelabel", // libvirtd replaces dynamic ones
 
 	// libvirt would take the text of their children for their own.
-	"uuid": "", "emulator": "", "loader": "", "nvram": "", "kernel": "", "initrd": "",
+	"name": "", "uuid": "", "emulator": "", "loader": "", "nvram": "", "kernel": "", "initrd": "",
 })
 
 // choices has the values that an attribute may have, by element and attribute. "-" stands for none.
@@ -45,6 +59,9 @@ var choices = map[string]map[string][]string{
 	"seclabel":  words(map[string]string{"type": "- dynamic"}), // others choose QEMU's user, or leave it unconfined
 	"disk":      words(map[string]string{"type": "file block network", "device": "disk cdrom"}),
 	"source":    words(map[string]string{"protocol": "- nbd rbd iscsi nfs"}),
+	"driver":    words(map[string]string{"name": "- qemu vhost"}),    // others start a helper
+	"identity":  words(map[string]string{"user": "-", "group": "-"}), // for NFS
+	"secret":    words(map[string]string{"usage": "-"}),
 	"interface": words(map[string]string{"type": "ethernet vhostuser"}),
 	"serial":    words(map[string]string{"type": "- unix"}), // a disk's serial has none
 	"console":   words(map[string]string{"type": "unix"}),
@@ -102,6 +119,10 @@ func (p *Permit) check(e *element) error {
 		return notAllowed(e, "", string(e.text))
 	case name == "disk":
 		return checkChain(e)
+	case name == "source" && e.attribute("protocol") != "":
+		if !slices.ContainsFunc(p.Remote, func(r Remote) bool { return r.is(e) }) {
+			return fmt.Errorf("%s names a disk that is not the guest's: %.200q", e.path(), e.attribute("name"))
+		}
 	case name == "interface" && e.attribute("type") == "ethernet":
 		return p.checkTap(e)
 	}
@@ -119,8 +140,12 @@ func (p *Permit) allowsAttribute(e *element, a xml.Attr) bool {
 	switch {
 	case a.Name.Space != "":
 		return false
+	case key == "secret@uuid", key == "encryption@secret":
+		return slices.Contains(p.Secrets, a.Value)
 	case !isPath || slices.Contains(noPaths, key):
 		return true
+	case key == "source@file" && slices.Contains(p.ReadOnly, a.Value):
+		return keepsOwner(e)
 	case key == "nvram@template":
 		return isFirmware(a.Value)
 	case key == "host@socket", key == "config@file", key == "source@path" && e.parent.Name.Local == "interface":
@@ -134,6 +159,8 @@ func (p *Permit) allowsText(name, text string) bool {
 		return true
 	}
 	switch name {
+	case "name":
+		return isName(text)
 	case "emulator":
 		return slices.Contains(p.Emulators, text)
 	case "kernel", "initrd", "nvram":
@@ -142,6 +169,28 @@ func (p *Permit) allowsText(name, text string) bool {
 		return isFirmware(text)
 	}
 	return true
+}
+
+// isName reports whether libvirtd can make the names of a domain's files out of a text.
+func isName(text string) bool { return !strings.Contains(text, "/") }
+
+// keepsOwner reports whether libvirtd leaves the owner of a source alone, and lets QEMU only read it.
+func keepsOwner(source *element) bool {
+	labels := source.named("seclabel")
+	return source.parent.named("readonly") != nil && len(labels) == 1 &&
+		labels[0].attribute("model") == "dac" && labels[0].attribute("relabel") == "no"
+}
+
+// is reports whether a source names this disk. The host's address or the guest's secrets might open others, too.
+func (r *Remote) is(source *element) bool {
+	for _, host := range source.named("host") {
+		if !slices.Contains(r.Hosts, host.attribute("name")) {
+			return false
+		}
+	}
+	name := source.attribute("name")
+	sameName := name == r.Name || (r.Prefix && strings.HasPrefix(name, r.Name))
+	return sameName && r.Protocol == source.attribute("protocol")
 }
 
 // isFirmware reports whether a file is among the public ones of packages. libvirt has chosen it on the source.

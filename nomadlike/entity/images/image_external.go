@@ -11,6 +11,10 @@ import (
 // StoreGlance is where the bytes of an external image lie: in the Image service that has it.
 const StoreGlance = "glance"
 
+// TagShelved marks an external image that the cluster has protected, because it has the disk of a shelved instance.
+// The cluster lifts that protection to delete the image. It never lifts a user's.
+const TagShelved = "kilonova-shelved"
+
 // ImageMirrorRequest writes what is known of an external image, whatever was known before. An image
 // of this cluster's own with that id is KindConflict, one that is being deleted KindNotFound.
 type ImageMirrorRequest struct {

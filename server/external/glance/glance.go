@@ -22,7 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
-// Config describes the Glance service and the service user. The user's role must permit reading and
+// Config describes the Glance service and the service user. The user's role must permit reading, changing and
 // deleting any image and uploading data for any project; admin does by Glance's defaults.
 type Config struct {
 	Endpoint      string   // as in the service catalog, for example https://glance.example.org:9292

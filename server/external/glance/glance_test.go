@@ -436,15 +436,12 @@ func TestGlanceKeepsTheImagesOfShelvedInstances(t *testing.T) {
 		w.put(images.Image{ID: structs.ImageID(*id), Status: images.ImageActive})
 		w.shelve(*id, vm)
 	}
-	w.put(images.Image{ID: "hidden", Status: images.ImageActive})
-	w.shelve("hidden", instances.VMShelvedOffloaded)
 	w.down.Store(true)
 	require.ErrorContains(t, round(), "cannot protect image ")
 	w.down.Store(false)
 	require.NoError(t, round())
 	remove(403, offloaded)
 	remove(403, shelved)
-	require.NotNil(t, w.known("hidden"), "Glance may show it again")
 
 	w.ask(200, w.DemoToken(), http.MethodPatch, "/v2/images/"+shelved,
 		`[{"op": "replace", "path": "/protected", "value": false}]`, "application/openstack-images-v2.1-json-patch")
@@ -455,6 +452,11 @@ func TestGlanceKeepsTheImagesOfShelvedInstances(t *testing.T) {
 	w.core.Write(func(tx *state.Txn) { images.DropImage(tx, structs.ImageID(offloaded)) }) // as an unshelve does
 	require.NoError(t, round())
 	w.ask(404, w.DemoToken(), http.MethodGet, "/v2/images/"+offloaded, "", "")
+
+	w.put(images.Image{ID: "hidden", Status: images.ImageActive})
+	w.shelve("hidden", instances.VMShelvedOffloaded)
+	require.ErrorContains(t, round(), "of the shelved instance hidden")
+	require.NotNil(t, w.known("hidden"), "Glance may show it again")
 }
 
 func TestCreateOfAProtectedImageIsUndone(t *testing.T) {

@@ -237,7 +237,7 @@ func (c *Images) Create(ctx context.Context, caller policy.Caller, i *images.Ima
 	i.External, i.Stores, i.ProjectID, i.Properties = true, []string{images.StoreGlance},
 		structs.ProjectID(value(v.Owner)), maps.Clone(v.properties)
 	return func() {
-		if err := c.remove(context.WithoutCancel(ctx), g, i); err != nil {
+		if err := c.remove(context.WithoutCancel(ctx), g, i.ID); err != nil {
 			c.log.Warn("cannot delete an abandoned image in the Image service", "image", i.ID,
 				"error", err)
 		}

@@ -26,6 +26,7 @@ type Keeper struct {
 	unused map[structs.ImageID]disuse
 
 	nextGuard structs.Time
+	guardErr  error                    // of the last look
 	guarded   map[structs.ImageID]bool // by this leader
 
 	ofInstances instances.Tally[structs.ImageID]
@@ -65,7 +66,7 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 		case !i.External:
 			continue
 		case i.Status == images.ImageDeleted:
-			if err := k.delete(ctx, i); err != nil {
+			if err := k.delete(ctx, i.ID); err != nil {
 				failed = cmp.Or(failed, fmt.Errorf("cannot delete image %s: %w", i.ID, err))
 				continue
 			}
@@ -86,16 +87,16 @@ func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) err
 }
 
 // delete deletes the image in Glance. It returns nil if no retry is needed.
-func (k *Keeper) delete(ctx context.Context, i *images.Image) error {
+func (k *Keeper) delete(ctx context.Context, id structs.ImageID) error {
 	g, err := k.client.ownSession(ctx)
 	if err == nil {
-		err = k.client.remove(ctx, g, i)
+		err = k.client.remove(ctx, g, id)
 	}
 	switch structs.KindOf(err) {
 	case structs.KindNotFound:
 		return nil
 	case structs.KindForbidden:
-		k.client.log.Warn("the Image service refuses to delete an image (is it protected?)", "image", i.ID)
+		k.client.log.Warn("the Image service refuses to delete an image (is it protected?)", "image", id)
 		return nil
 	}
 	return err

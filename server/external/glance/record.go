@@ -125,6 +125,9 @@ func creation(i *images.Image) map[string]any {
 	body["disk_format"], body["container_format"] = i.DiskFormat, i.ContainerFormat
 	body["min_disk"], body["min_ram"] = i.MinDiskGiB, i.MinMemoryMiB
 	body["protected"] = i.Protected
+	if i.Tags != nil {
+		body["tags"] = i.Tags
+	}
 	return body
 }
 

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/gophercloud/gophercloud/v2"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -20,28 +22,34 @@ import (
 // guardPeriod is how often the leader looks at the images of shelved instances.
 const guardPeriod = time.Minute
 
-func (c *Client) setProtected(ctx context.Context, g *gophercloud.ServiceClient, id structs.ImageID, on bool) error {
-	return c.call(ctx, g, http.MethodPatch, path(id), patchType, []operation{{"replace", "/protected", on}}, nil)
-}
-
-// remove deletes an image in Glance. It lifts only a protection that the cluster's record has: the cluster drops no
-// other protected image than that of a shelved instance, and one that a user has protected since stays.
-func (c *Client) remove(ctx context.Context, g *gophercloud.ServiceClient, i *images.Image) error {
-	if i.Protected {
-		if err := c.setProtected(ctx, g, i.ID, false); err != nil {
-			return err
-		}
+// remove deletes an image in Glance. It lifts the protection of one that has TagShelved, or never got its data.
+func (c *Client) remove(ctx context.Context, g *gophercloud.ServiceClient, id structs.ImageID) error {
+	refusal := c.call(ctx, g, http.MethodDelete, path(id), nil, nil, nil)
+	if !structs.IsKind(refusal, structs.KindForbidden) {
+		return refusal
 	}
-	return c.call(ctx, g, http.MethodDelete, path(i.ID), nil, nil, nil)
+	i, err := c.get(ctx, g, id)
+	if err != nil {
+		return err
+	}
+	if i.Status != images.ImageQueued && !slices.Contains(i.Tags, images.TagShelved) {
+		return refusal
+	}
+	lift := []operation{{"replace", "/protected", false}}
+	if err := c.call(ctx, g, http.MethodPatch, path(id), patchType, lift, nil); err != nil {
+		return err
+	}
+	return c.call(ctx, g, http.MethodDelete, path(id), nil, nil, nil)
 }
 
-// guardShelved looks at the image of each shelved instance once, and again as long as an offload may come.
+// guardShelved looks at the image of each shelved instance once, and again as long as an offload may come. Between
+// two looks it returns the error of the last one, so that the status keeps showing it.
 func (k *Keeper) guardShelved(ctx context.Context, rd state.Reader, p fsm.Proposer) error {
 	now := k.client.now()
-	if now < k.nextGuard {
-		return nil
+	if now < k.nextGuard || !settings.Reached(rd, fsm.FormatVersions) { // an older leader lifts no protection
+		return k.guardErr
 	}
-	var failed error
+	k.nextGuard, k.guardErr = now.Add(guardPeriod), nil
 	for ins := range instances.WithShelvedImage(rd) {
 		i, hasGuest := images.GetImage(rd, ins.ShelvedImageID), ins.KeepsShelvedGuest(rd)
 		if !ins.HasShelvedImage(rd) || !i.External || (k.guarded[i.ID] && !hasGuest) {
@@ -50,16 +58,13 @@ func (k *Keeper) guardShelved(ctx context.Context, rd state.Reader, p fsm.Propos
 		err := k.guard(ctx, p, i, hasGuest)
 		k.guarded[i.ID] = err == nil
 		if err != nil {
-			failed = fmt.Errorf("cannot protect image %s of the shelved instance %s: %w", i.ID, ins.ID, err)
+			k.guardErr = fmt.Errorf("cannot protect image %s of the shelved instance %s: %w", i.ID, ins.ID, err)
 		}
 		if structs.IsKind(err, structs.KindUnavailable) {
 			break
 		}
 	}
-	if failed == nil {
-		k.nextGuard = now.Add(guardPeriod)
-	}
-	return failed
+	return k.guardErr
 }
 
 // guard protects an image that is not protected, such as one of an earlier release. It forgets one that is gone, so
@@ -70,21 +75,18 @@ func (k *Keeper) guard(ctx context.Context, p fsm.Proposer, i *images.Image, has
 		return err
 	}
 	there, err := k.client.get(ctx, g, i.ID)
-	switch gone := structs.IsKind(err, structs.KindNotFound); {
-	case gone && hasGuest:
+	if structs.IsKind(err, structs.KindNotFound) && hasGuest {
 		req := &images.ImageForgetRequest{Images: []images.ImageVersion{{ID: i.ID, IfIndex: i.ModifyIndex}}}
 		_, err = images.ImageForget.Propose(ctx, p, req)
 		return err
-	case gone:
-		k.client.log.Error("the Image service lacks the only disk of a shelved instance", "image", i.ID)
-		return nil
-	case err != nil || there.Protected:
+	}
+	if err != nil || there.Protected {
 		return err
 	}
-	recorded := i.Copy()
-	recorded.Protected = true // first, so that remove will lift it
-	if _, err := images.ImageMirror.Propose(ctx, p, &images.ImageMirrorRequest{Image: *recorded}); err != nil {
+	// The tag comes first, so that remove will lift the protection.
+	if err := k.client.call(ctx, g, http.MethodPut, path(i.ID)+"/tags/"+images.TagShelved, nil, nil, nil); err != nil {
 		return err
 	}
-	return k.client.setProtected(ctx, g, i.ID, true)
+	return k.client.call(ctx, g, http.MethodPatch, path(i.ID), patchType, []operation{{"replace", "/protected", true}},
+		nil)
 }

@@ -58,6 +58,7 @@ func (a *agent) useGlance(cfg *cluster.Config) (err error) {
 		return err
 	}
 	cfg.ImageSink = a.glance.Receive
+	cfg.CheckImage = a.glance.CheckImage
 	cfg.Duties = append(cfg.Duties, backgroundDuty("external-images", func(ctx context.Context, l cluster.Lead) {
 		a.glance.NewKeeper().Run(ctx, l)
 	}))

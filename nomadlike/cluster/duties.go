@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -92,6 +93,13 @@ func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 		expired := after > 0 && !ins.ShelvedAt.IsZero() && ins.ShelvedAt <= old
 		if failed := c.Presence == instances.Uncertain; !expired && !failed {
 			continue
+		}
+		if s.cfg.CheckImage != nil && ins.HasExternalShelvedImage(r) {
+			if err := s.cfg.CheckImage(ctx, ins.ShelvedImageID); err != nil {
+				errs = append(errs, fmt.Errorf("instance %s stays on its host, because its image %s may be gone: %w",
+					ins.ID, ins.ShelvedImageID, err))
+				continue
+			}
 		}
 		_, err := commands.OperationCreate.Propose(ctx, asLeader{s}, &instances.OperationCreateRequest{
 			Admin: true, Now: now(), IfIndex: ins.ModifyIndex, Operation: instances.Operation{

@@ -96,14 +96,15 @@ type options struct {
 	memory  bool // Raft keeps its log in memory
 	hanging bool // Raft keeps its data in a hangingDisk
 
-	reclaim time.Duration // Config.ReclaimAfter
-	offload time.Duration // Config.OffloadAfter
-	keep    time.Duration // Config.KeepFinished; 0 is an hour
-	duties  func() []Duty // Config.Duties of each server
-	dead    time.Duration // Config.DeadServerAfter
-	copies  int           // Config.ImageCopies
-	verify  time.Duration // Config.ImageVerify
-	beats   int           // Config.MaxHeartbeats
+	reclaim    time.Duration // Config.ReclaimAfter
+	offload    time.Duration // Config.OffloadAfter
+	checkImage func(context.Context, structs.ImageID) error
+	keep       time.Duration // Config.KeepFinished; 0 is an hour
+	duties     func() []Duty // Config.Duties of each server
+	dead       time.Duration // Config.DeadServerAfter
+	copies     int           // Config.ImageCopies
+	verify     time.Duration // Config.ImageVerify
+	beats      int           // Config.MaxHeartbeats
 
 	keepDeleted func(r state.Reader, now structs.Time) structs.Time // Config.KeepDeleted
 }
@@ -146,6 +147,7 @@ func (m *member) startWith(o options, join []string) {
 		LeaseTTL: max(o.ttl, time.Duration(slowness())*time.Second), TokenTTL: time.Hour, TaskLease: taskLease,
 		KeepFinished: cmp.Or(o.keep, time.Hour),
 		KeepDeleted:  o.keepDeleted, ReclaimAfter: o.reclaim, OffloadAfter: o.offload, ImageCopies: o.copies,
+		CheckImage:  o.checkImage,
 		ImageVerify: o.verify, Duties: duties, Raft: o.raft, Logger: testLogger(m.t)}, m.rpc, m.pool)
 	require.NoError(m.t, err)
 	go m.rpc.Serve()

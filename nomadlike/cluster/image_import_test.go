@@ -158,7 +158,15 @@ func TestBlobsFromAnotherStore(t *testing.T) {
 	require.NoError(t, err)
 	_, _, err = l.Blobs().Open(testContext(t), "sum")
 	require.True(t, structs.IsKind(err, structs.KindNotFound), "%v", err)
+	for _, id := range []structs.ImageID{"a", "z"} { // their store has lost them
+		_, err = images.ImageCreate.Propose(testContext(t), l, &images.ImageCreateRequest{
+			Image: images.Image{ID: id, Status: images.ImageActive, SHA512: "sum", Size: 4, Stores: []string{"far"}}})
+		require.NoError(t, err)
+	}
 	l.Server.blobs.Source = func(_ context.Context, i *images.Image) (io.ReadCloser, int64, error) {
+		if i.ID != "i" {
+			return nil, 0, structs.Errorf(structs.KindNotFound, "gone")
+		}
 		return io.NopCloser(bytes.NewReader([]byte("data"))), i.Size, nil
 	}
 	r, size, err := distribution.OpenBlob(testContext(t), l.pool, l.addr, blobstream.BlobRequest{

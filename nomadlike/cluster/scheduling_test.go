@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -163,7 +165,14 @@ func TestReclaim(t *testing.T) {
 // The leader offloads instances that were shelved long enough ago, and no others.
 func TestOffloadShelved(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, 1, options{memory: true, offload: time.Millisecond})
+	var inGlance atomic.Bool
+	c := newClusterWith(t, 1, options{memory: true, offload: time.Millisecond,
+		checkImage: func(context.Context, structs.ImageID) error {
+			if !inGlance.Load() {
+				return errors.New("not found")
+			}
+			return nil
+		}})
 	l := c.leader()
 	unlimited(t, l)
 	c.host("a")
@@ -177,7 +186,7 @@ func TestOffloadShelved(t *testing.T) {
 		op := instances.Operation{ID: structs.OperationID("shelve-" + id), InstanceID: id, Kind: instances.OpShelve}
 		op.Args.OffloadAfter, op.Args.NewImageID = after, structs.ImageID("image-"+id)
 		_, err := commands.OperationCreate.Propose(ctx, l, &instances.OperationCreateRequest{Now: now(), Operation: op,
-			Image: &images.Image{ID: op.Args.NewImageID, Status: images.ImageActive}})
+			Image: &images.Image{ID: op.Args.NewImageID, Status: images.ImageActive, External: true}})
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
 			ins := instances.GetInstance(l.Stale(), id)
@@ -190,9 +199,11 @@ func TestOffloadShelved(t *testing.T) {
 	for _, after := range []time.Duration{time.Hour, 0, -time.Second} {
 		require.NoError(t, l.offloadAfter(ctx, after))
 	}
+	require.ErrorContains(t, l.offloadAfter(ctx, time.Nanosecond), "stays on its host")
 	for _, id := range ids {
 		require.Empty(t, instances.GetInstance(l.Stale(), id).OperationID, "the instance was offloaded too early")
 	}
+	inGlance.Store(true)
 	require.Eventually(t, func() bool {
 		require.NoError(t, l.offloadShelved(ctx))
 		one, two := instances.GetInstance(l.Stale(), ids[0]), instances.GetInstance(l.Stale(), ids[1])

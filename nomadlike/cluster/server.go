@@ -98,6 +98,8 @@ type Config struct {
 	// ImageSink uploads an image that a host created to the external Image service. It returns nil
 	// if that service already has the data. It may be nil if no external service is configured.
 	ImageSink func(ctx context.Context, i *images.Image, format string, sums nomadlike.BlobSums, r io.ReadSeeker) error
+	// CheckImage returns an error unless the external Image service has an image. It is nil without such a service.
+	CheckImage func(ctx context.Context, id structs.ImageID) error
 	// BackupSink is that of distribution.Config.
 	BackupSink func(ctx context.Context, sums nomadlike.BlobSums) (stores []string, err error)
 	// ObjectCopies, if set, says whether this server has its share of the objects. It counts as that of the images.

@@ -37,7 +37,21 @@ func (s *Service) Shelve(ctx context.Context, caller policy.Caller, id structs.I
 
 // ShelveOffload takes a shelved instance off its host at once.
 func (s *Service) ShelveOffload(ctx context.Context, caller policy.Caller, id structs.InstanceID) error {
-	return s.begin(ctx, caller, RuleShelveOffload, id, instances.OpShelveOffload)
+	rd, ins, err := s.Instance(ctx, caller, RuleShelveOffload, id)
+	if err != nil {
+		return err
+	}
+	if ins.VM == instances.VMShelved && ins.HasExternalShelvedImage(rd) {
+		_, err := s.Images.Show(ctx, caller, string(ins.ShelvedImageID))
+		if structs.IsKind(err, structs.KindNotFound) {
+			return conflict("Cannot 'shelveOffload' instance %s: the Image service lacks the image of its disk, so its "+
+				"guest is the only copy. Unshelve it, and shelve it again.", ins.ID)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.start(ctx, caller, newOperation(caller, ins, instances.OpShelveOffload))
 }
 
 // Unshelve starts a shelved instance again. to names a zone or a host for an instance that has left

@@ -188,7 +188,11 @@ func (b *Store) openElsewhere(ctx context.Context, sha512 string, notFound error
 	}
 	for i := range images.ImagesByBytes(b.cluster.Stale(), sha512) {
 		if slices.ContainsFunc(i.StoreIDs(), func(id string) bool { return id != images.StoreServers }) {
-			return b.Source(ctx, i)
+			r, size, err := b.Source(ctx, i)
+			if !structs.IsKind(err, structs.KindNotFound) {
+				return r, size, err
+			}
+			notFound = err // a user may have deleted it in Glance, and another image may have the same bytes
 		}
 	}
 	return nil, 0, notFound

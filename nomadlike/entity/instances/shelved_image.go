@@ -26,6 +26,11 @@ func (i *Instance) HasShelvedImage(r state.Reader) bool {
 	return img != nil && img.Status != images.ImageDeleted
 }
 
+// HasExternalShelvedImage is HasShelvedImage for an image in an external service. A user may have deleted it there.
+func (i *Instance) HasExternalShelvedImage(r state.Reader) bool {
+	return i.HasShelvedImage(r) && images.GetImage(r, i.ShelvedImageID).External
+}
+
 // WithShelvedImage returns the instances that have a ShelvedImageID.
 func WithShelvedImage(r state.Reader) iter.Seq[*Instance] {
 	return func(yield func(*Instance) bool) {
@@ -43,7 +48,7 @@ func WithShelvedImage(r state.Reader) iter.Seq[*Instance] {
 // CheckImageDelete returns an error of KindConflict if an image may be the only copy of an instance's disk.
 func CheckImageDelete(r state.Reader, id structs.ImageID) error {
 	for ins := range WithShelvedImage(r) {
-		if ins.ShelvedImageID == id && !ins.KeepsShelvedGuest(r) {
+		if ins.ShelvedImageID == id && !ins.keepsShelvedGuest(r) {
 			return structs.Errorf(structs.KindConflict, "Image %s is the only copy of the disk of the shelved "+
 				"instance %s. It is removed when that instance is unshelved or deleted. To keep the data of an "+
 				"instance in ERROR, first create another one from the image.", id, ins.ID)
@@ -52,7 +57,7 @@ func CheckImageDelete(r state.Reader, id structs.ImageID) error {
 	return nil
 }
 
-// KeepsShelvedGuest reports whether a host is known to have the guest, and no operation can remove it.
-func (i *Instance) KeepsShelvedGuest(r state.Reader) bool {
+// keepsShelvedGuest reports whether a host is known to have the guest, and no operation can remove it.
+func (i *Instance) keepsShelvedGuest(r state.Reader) bool {
 	return i.VM == VMShelved && i.OperationID == "" && i.PresenceOn(r, i.HostID) == Present
 }

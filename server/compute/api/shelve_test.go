@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -9,10 +10,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
+	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
 // A shelved instance uses no resources of a host. Unshelving creates it from its image, which is
@@ -119,6 +122,39 @@ func TestShelveKeepsItsHost(t *testing.T) {
 			t.Errorf("%s, %d claims", got, c.claims(id))
 		}
 	}
+}
+
+// answeringImages is an Image service elsewhere that has one answer for each image.
+type answeringImages struct {
+	foreignImages
+	err error
+}
+
+func (a answeringImages) Show(context.Context, policy.Caller, string) (*images.Image, error) {
+	return &images.Image{}, a.err
+}
+
+func TestOffloadAsksAnExternalServiceForTheImage(t *testing.T) {
+	t.Parallel()
+	c := newCloudWith(t, apitest.Options{Options: compute.Options{OffloadAfter: time.Hour}})
+	c.Core.AddHost("host-1")
+	c.small()
+	id := c.boot("alice", map[string]any{"imageRef": c.cirros().ID})
+	c.act(202, "alice", "2.1", id, `{"shelve": null}`)
+	c.Core.Drive(nil)
+	c.Core.Write(func(tx *state.Txn) {
+		img := images.GetImage(tx, instances.GetInstance(tx, structs.InstanceID(id)).ShelvedImageID).Copy()
+		img.External = true
+		images.PutImage(tx, img)
+	})
+	offload := func(status int, answer error) {
+		options := compute.Options{Images: answeringImages{err: answer}}
+		external := &cloud{apitest.New(t, c.Core, apitest.Options{Options: options})}
+		external.act(status, "admin", "2.1", id, `{"shelveOffload": null}`)
+	}
+	offload(409, structs.Errorf(structs.KindNotFound, "gone"))
+	offload(503, structs.Errorf(structs.KindUnavailable, "down"))
+	offload(202, nil)
 }
 
 func TestARequestedHostCountsForOneRequest(t *testing.T) {

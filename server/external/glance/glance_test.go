@@ -410,13 +410,11 @@ func TestDeleteSparesTheOnlyDiskOfAnInstance(t *testing.T) {
 	w.ask(200, w.DemoToken(), http.MethodGet, "/v2/images/"+id, "", "")
 }
 
-// shelve gives an image to an instance whose host still has its guest, unless that is offloaded.
+// shelve gives an image to an instance with the same id.
 func (w *harness) shelve(id string, vm instances.VMState) {
 	w.core.Write(func(tx *state.Txn) {
-		instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", DriverHealthy: true})
-		instances.PutClaim(tx, &instances.Claim{InstanceID: structs.InstanceID(id), HostID: "h"})
-		instances.PutInstance(tx, &instances.Instance{ID: structs.InstanceID(id), ProjectID: "p", HostID: "h", VM: vm,
-			Power: instances.PowerShutdown, ShelvedImageID: structs.ImageID(id)})
+		instances.PutInstance(tx, &instances.Instance{ID: structs.InstanceID(id), ProjectID: "p", VM: vm,
+			ShelvedImageID: structs.ImageID(id)})
 	})
 }
 
@@ -445,9 +443,9 @@ func TestGlanceKeepsTheImagesOfShelvedInstances(t *testing.T) {
 
 	w.ask(200, w.DemoToken(), http.MethodPatch, "/v2/images/"+shelved,
 		`[{"op": "replace", "path": "/protected", "value": false}]`, "application/openstack-images-v2.1-json-patch")
+	require.NoError(t, w.client.CheckImage(ctx, structs.ImageID(shelved)))
 	remove(204, shelved)
-	require.NoError(t, round())
-	require.Nil(t, w.known(shelved), "an offload would rely on it")
+	require.ErrorContains(t, w.client.CheckImage(ctx, structs.ImageID(shelved)), "Not Found")
 
 	w.core.Write(func(tx *state.Txn) { images.DropImage(tx, structs.ImageID(offloaded)) }) // as an unshelve does
 	require.NoError(t, round())

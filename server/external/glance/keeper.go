@@ -59,7 +59,7 @@ func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
 // that have been unused for the retention time. Failed deletions are retried in the next round.
 func (k *Keeper) Round(ctx context.Context, rd state.Reader, p fsm.Proposer) error {
 	var req images.ImageForgetRequest
-	failed := k.guardShelved(ctx, rd, p) // only the first error is kept: in an outage all have the same cause
+	failed := k.guardShelved(ctx, rd) // only the first error is kept: in an outage all have the same cause
 	needed := k.neededImages(rd)
 	for i := range images.Images(rd) {
 		switch {

@@ -19,7 +19,7 @@ import (
 
 // Glance cannot know that an image is the only disk of a shelved instance, so such an image is protected there.
 
-// guardPeriod is how often the leader looks at the images of shelved instances.
+// guardPeriod is how often the leader looks for shelved instances whose images it has not protected yet.
 const guardPeriod = time.Minute
 
 // remove deletes an image in Glance. It lifts the protection of one that has TagShelved, or never got its data.
@@ -35,30 +35,38 @@ func (c *Client) remove(ctx context.Context, g *gophercloud.ServiceClient, id st
 	if i.Status != images.ImageQueued && !slices.Contains(i.Tags, images.TagShelved) {
 		return refusal
 	}
-	lift := []operation{{"replace", "/protected", false}}
-	if err := c.call(ctx, g, http.MethodPatch, path(id), patchType, lift, nil); err != nil {
+	if err := c.setProtected(ctx, g, id, false); err != nil {
 		return err
 	}
 	return c.call(ctx, g, http.MethodDelete, path(id), nil, nil, nil)
 }
 
-// guardShelved looks at the image of each shelved instance once, and again as long as an offload may come. Between
-// two looks it returns the error of the last one, so that the status keeps showing it.
-func (k *Keeper) guardShelved(ctx context.Context, rd state.Reader, p fsm.Proposer) error {
+// CheckImage returns an error unless Glance has an image.
+func (c *Client) CheckImage(ctx context.Context, id structs.ImageID) error {
+	g, err := c.ownSession(ctx)
+	if err == nil {
+		_, err = c.get(ctx, g, id)
+	}
+	return err
+}
+
+// guardShelved protects the image of each shelved instance, for example one of an earlier release. Between two looks
+// it returns the error of the last one, so that the status keeps showing an image that is gone.
+func (k *Keeper) guardShelved(ctx context.Context, rd state.Reader) error {
 	now := k.client.now()
 	if now < k.nextGuard || !settings.Reached(rd, fsm.FormatVersions) { // an older leader lifts no protection
 		return k.guardErr
 	}
 	k.nextGuard, k.guardErr = now.Add(guardPeriod), nil
 	for ins := range instances.WithShelvedImage(rd) {
-		i, hasGuest := images.GetImage(rd, ins.ShelvedImageID), ins.KeepsShelvedGuest(rd)
-		if !ins.HasShelvedImage(rd) || !i.External || (k.guarded[i.ID] && !hasGuest) {
+		id := ins.ShelvedImageID
+		if k.guarded[id] || !ins.HasExternalShelvedImage(rd) {
 			continue
 		}
-		err := k.guard(ctx, p, i, hasGuest)
-		k.guarded[i.ID] = err == nil
+		err := k.client.protect(ctx, id)
+		k.guarded[id] = err == nil
 		if err != nil {
-			k.guardErr = fmt.Errorf("cannot protect image %s of the shelved instance %s: %w", i.ID, ins.ID, err)
+			k.guardErr = fmt.Errorf("cannot protect image %s of the shelved instance %s: %w", id, ins.ID, err)
 		}
 		if structs.IsKind(err, structs.KindUnavailable) {
 			break
@@ -67,26 +75,22 @@ func (k *Keeper) guardShelved(ctx context.Context, rd state.Reader, p fsm.Propos
 	return k.guardErr
 }
 
-// guard protects an image that is not protected, such as one of an earlier release. It forgets one that is gone, so
-// that no offload relies on it. The record of an only disk stays, because Glance may merely hide it.
-func (k *Keeper) guard(ctx context.Context, p fsm.Proposer, i *images.Image, hasGuest bool) error {
-	g, err := k.client.ownSession(ctx)
+// protect leaves a protection that a user has set as it is.
+func (c *Client) protect(ctx context.Context, id structs.ImageID) error {
+	g, err := c.ownSession(ctx)
 	if err != nil {
 		return err
 	}
-	there, err := k.client.get(ctx, g, i.ID)
-	if structs.IsKind(err, structs.KindNotFound) && hasGuest {
-		req := &images.ImageForgetRequest{Images: []images.ImageVersion{{ID: i.ID, IfIndex: i.ModifyIndex}}}
-		_, err = images.ImageForget.Propose(ctx, p, req)
-		return err
-	}
-	if err != nil || there.Protected {
+	if i, err := c.get(ctx, g, id); err != nil || i.Protected {
 		return err
 	}
 	// The tag comes first, so that remove will lift the protection.
-	if err := k.client.call(ctx, g, http.MethodPut, path(i.ID)+"/tags/"+images.TagShelved, nil, nil, nil); err != nil {
+	if err := c.call(ctx, g, http.MethodPut, path(id)+"/tags/"+images.TagShelved, nil, nil, nil); err != nil {
 		return err
 	}
-	return k.client.call(ctx, g, http.MethodPatch, path(i.ID), patchType, []operation{{"replace", "/protected", true}},
-		nil)
+	return c.setProtected(ctx, g, id, true)
+}
+
+func (c *Client) setProtected(ctx context.Context, g *gophercloud.ServiceClient, id structs.ImageID, on bool) error {
+	return c.call(ctx, g, http.MethodPatch, path(id), patchType, []operation{{"replace", "/protected", on}}, nil)
 }

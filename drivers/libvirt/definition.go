@@ -271,7 +271,7 @@ func (h *host) defineXML(ctx context.Context, id, text string, flags golibvirt.D
 		return nil, conflict("instance %s cannot be made here: %v", id, foreign)
 	}
 	err := do(ctx, h.link, describe("define", id), func(s *session) error {
-		_, err := s.DomainDefineXMLFlags(text, flags)
+		_, err := defineDomain(s, text, flags)
 		return err
 	})
 	if err != nil {
@@ -283,6 +283,21 @@ func (h *host) defineXML(ctx context.Context, id, text string, flags golibvirt.D
 			"domains", id)
 	}
 	return g, err
+}
+
+// definer is the part of a session that defineDomain needs.
+type definer interface {
+	DomainDefineXMLFlags(string, golibvirt.DomainDefineFlags) (golibvirt.Domain, error)
+}
+
+// defineDomain tries again if libvirtd cannot read its own schema. That happens if it validates its first two
+// definitions at once, because libxml2 sets up its types without a lock.
+func defineDomain(s definer, text string, flags golibvirt.DomainDefineFlags) (golibvirt.Domain, error) {
+	handle, err := s.DomainDefineXMLFlags(text, flags)
+	if err != nil && strings.Contains(err.Error(), "Unable to parse RelaxNG schema") {
+		return s.DomainDefineXMLFlags(text, flags)
+	}
+	return handle, err
 }
 
 // xmlOf returns one of the forms of a guest's definition.

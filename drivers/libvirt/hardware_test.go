@@ -93,7 +93,7 @@ func (w *workbench) define(t *testing.T, plan *domain.Plan) golibvirt.Domain {
 		t.Cleanup(func() { require.NoError(t, w.session.SecretUndefine(defined)) })
 		require.NoError(t, w.session.SecretSetValue(defined, secret.Value, 0))
 	}
-	handle, err := w.session.DomainDefineXMLFlags(text, golibvirt.DomainDefineValidate)
+	handle, err := defineDomain(w.session, text, golibvirt.DomainDefineValidate)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		_ = w.session.DomainDestroy(handle) // most do not run

@@ -17,27 +17,33 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/ca"
 )
 
-// Hosts that have joined get the certificates for live migration, renew them, and trust each other only during one.
-func TestClusterRealGuestMigratesWithIssuedCertificates(t *testing.T) {
-	t.Parallel()
-	f := newSite(t, 1, 0, func(f *site) {
-		f.servers[0].configure("tls {\n auto = true\n http = false\n cert_ttl = \"150s\"\n}")
-	})
-	pki := func(a *agent, name string) string { return filepath.Join(a.virt.dir, "pki", name) }
-	for i := 1; i <= 2; i++ {
+func pki(a *agent, name string) string { return filepath.Join(a.virt.dir, "pki", name) }
+
+// joinMigratingHosts adds hosts that get the certificates for live migration from the servers.
+func (f *site) joinMigratingHosts(count int) {
+	for i := 1; i <= count; i++ {
 		a := f.newHost(i)
 		// libvirtd needs an address to get its own /etc/pki, and must leave that of the host to the agent.
-		require.NoError(t, os.WriteFile(filepath.Join(a.virt.dir, "address"), []byte("127.0.0.1"), 0o600))
+		require.NoError(f.t, os.WriteFile(filepath.Join(a.virt.dir, "address"), []byte("127.0.0.1"), 0o600))
 		a.virt.restart()
 		for _, dir := range []string{"CA", "libvirt", "qemu"} {
-			require.NoError(t, os.RemoveAll(pki(a, dir)))
+			require.NoError(f.t, os.RemoveAll(pki(a, dir)))
 		}
 		a.configure(fmt.Sprintf("join_token = %q\nclient {\n migration_pki_dir = %q\n}",
 			f.cli("join-token", "create", "-t", "{{.token}}"), pki(a, "")))
 		a.start()
 		f.clients = append(f.clients, a)
 	}
-	f.waitHosts(2)
+	f.waitHosts(count)
+}
+
+// Hosts that have joined get the certificates for live migration, renew them, and trust each other only during one.
+func TestClusterRealGuestMigratesWithIssuedCertificates(t *testing.T) {
+	t.Parallel()
+	f := newSite(t, 1, 0, func(f *site) {
+		f.servers[0].configure("tls {\n auto = true\n http = false\n cert_ttl = \"150s\"\n}")
+	})
+	f.joinMigratingHosts(2)
 	// admits reports whether a host accepts a certificate of another as that of a client of libvirt.
 	admits := func(to, from *agent, end string) bool {
 		pair, err := tls.LoadX509KeyPair(pki(from, "libvirt/"+end+"cert.pem"),
@@ -81,4 +87,31 @@ func TestClusterRealGuestMigratesWithIssuedCertificates(t *testing.T) {
 	require.Equal(t, to.name, host().name)
 	require.Equal(t, boot, r.shell.run("cat /proc/sys/kernel/random/boot_id"))
 	require.Eventually(t, func() bool { return !admits(to, from, "client") }, 90*time.Second, time.Second)
+}
+
+// A host trusts one other while it starts an arriving guest's QEMU. That must not fail its other migrations.
+func TestClusterRealGuestsMigrateAtOnce(t *testing.T) {
+	t.Parallel()
+	f := newSite(t, 1, 0, func(f *site) { f.servers[0].configure("tls {\n auto = true\n http = false\n}") })
+	f.joinMigratingHosts(3)
+	f.prepareGuests(f.stock(f.servers[0]))
+	guest := func(i int) string { return fmt.Sprint("guest-", i) }
+	for i, a := range f.clients {
+		f.awaitCLI("true", "{{.schedulable}}", "host", "status", a.name)
+		f.cli("instance", "run", "-flavor", "small", "-image", "guest", "-network", "none", "-zone", "nova:"+a.name,
+			guest(i))
+	}
+	// The hosts of the guests after each round: two rings, and then two sources with one destination.
+	at := []int{0, 1, 2}
+	for _, round := range [][]int{{1, 2, 0}, {0, 1, 2}, {0, 0, 0}} {
+		for i, to := range round {
+			if to != at[i] {
+				f.cli("instance", "migrate", "-live", "-detach", "-host", f.clients[to].name, guest(i))
+			}
+		}
+		for i, to := range round {
+			f.awaitCLI("ACTIVE "+f.clients[to].name, "{{.status}} {{.host}}", "instance", "status", guest(i))
+		}
+		at = round
+	}
 }

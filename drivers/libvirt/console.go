@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -75,10 +76,24 @@ func (d *Driver) ConsoleEndpoint(ctx context.Context,
 		return nil, err
 	}
 	if e := find(live.Devices); e != nil {
-		return e, nil
+		return privateEndpoint(g, e)
 	}
 	return nil, driver.Errorf(driver.KindNotSupported,
 		"instance %s has no %s console: its image or the driver's settings ask for none", g.id, req.Kind)
+}
+
+// privateEndpoint replaces a socket in the folder by its private name. Otherwise QEMU could have an agent that is root
+// connect a user to any socket of the host.
+func privateEndpoint(g *guest, e *driver.ConsoleEndpoint) (*driver.ConsoleEndpoint, error) {
+	name := filepath.Base(e.Socket)
+	if os.Geteuid() != 0 || !slices.Contains(domain.Sockets(), name) {
+		return e, nil
+	}
+	private := g.folder.privateSocket(name)
+	if err := takeSocket(g.folder.file(name), private); err != nil {
+		return nil, fileError(describe("open the console of", g.id), err)
+	}
+	return &driver.ConsoleEndpoint{Socket: private}, nil
 }
 
 // endpointFinders return nil if the devices do not include the console.

@@ -44,7 +44,7 @@ func boundLog(path string, limit int64) (err error) {
 	if err != nil || info.Size() <= limit {
 		return err
 	}
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
+	file, err := folder(filepath.Dir(path)).open(path, os.O_RDWR|os.O_APPEND)
 	if err != nil {
 		return err
 	}

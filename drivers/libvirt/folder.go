@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/user"
@@ -88,6 +89,40 @@ func (f folder) existing(name string) string {
 	return ""
 }
 
+// checkEntries refuses a folder with a symbolic link or a device, which libvirtd would open as root. QEMU can put one
+// there, and so can a host that shares the storage.
+func (f folder) checkEntries() error {
+	entries, err := os.ReadDir(f.path())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, entry := range entries {
+		if entry.Type()&(fs.ModeSymlink|fs.ModeDevice) != 0 {
+			return fmt.Errorf("%q is a symbolic link or a device (want a plain file)", f.file(entry.Name()))
+		}
+	}
+	return err
+}
+
+// open is os.OpenFile for a file in the folder. It follows no link that leads out of it.
+func (f folder) open(path string, flags int) (*os.File, error) {
+	root, err := os.OpenRoot(f.path())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = root.Close() }()
+	return root.OpenFile(filepath.Base(path), flags, 0o600)
+}
+
+// touch makes a file in the folder, unless it exists.
+func (f folder) touch(path string) error {
+	file, err := f.open(path, os.O_CREATE|os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	return file.Close()
+}
+
 func isFile(path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && info.Mode().IsRegular()
@@ -170,11 +205,7 @@ func (f folder) prepare(owner fileOwner, policy selinux.Policy) error {
 	if err := os.Mkdir(f.path(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	log, err := os.OpenFile(f.consoleLog(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	if err := log.Close(); err != nil {
+	if err := f.touch(f.consoleLog()); err != nil {
 		return err
 	}
 	return errors.Join(owner.take(f.path()), owner.take(f.consoleLog()), f.label(policy))

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,7 @@ type testHost struct {
 	t        testing.TB
 	bed      *testBed
 	settings map[string]any
+	arrivals atomic.Int32 // of migrations through its gate
 }
 
 func (b *testBed) host(t testing.TB, settings map[string]any) *testHost {

@@ -292,8 +292,8 @@ func (h *host) undefine(ctx context.Context, g *guest, withDisks bool) error {
 
 // removeDisks removes all that the host has of an instance without a domain.
 func (h *host) removeDisks(ctx context.Context, id string) error {
-	err := errors.Join(h.storage.removeAll(ctx, id),
-		os.RemoveAll(newFolder(h.cfg.InstancesDir, id).path()+closedSuffix))
+	f := newFolder(h.cfg.InstancesDir, id)
+	err := errors.Join(f.removePrivateSockets(), h.storage.removeAll(ctx, id), os.RemoveAll(f.path()+closedSuffix))
 	// libvirt removes the TPM only with a definition that has one.
 	if tpm := os.RemoveAll(filepath.Join(h.cfg.TPMStateDir, id)); !errors.Is(tpm, fs.ErrPermission) {
 		err = errors.Join(err, tpm)

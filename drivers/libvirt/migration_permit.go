@@ -1,14 +1,15 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io/fs"
-	"os"
+	"net"
 	"path/filepath"
-	"slices"
 
+	golibvirt "github.com/digitalocean/go-libvirt"
+	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -99,13 +100,8 @@ func (c *Config) Permit(instanceID string) (*gate.Permit, error) {
 	if !isInstanceID(instanceID) || !isFile(f.incoming()) {
 		return nil, fmt.Errorf("it does not expect the instance %.50q", instanceID)
 	}
-	// The QEMU of an earlier attempt could write the folder, and libvirtd would follow a link.
-	entries, err := os.ReadDir(f.path())
-	if err != nil {
+	if err := f.checkEntries(); err != nil { // an earlier attempt has had a QEMU here
 		return nil, err
-	}
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Type() == fs.ModeSymlink }) {
-		return nil, fmt.Errorf("the folder of instance %s has a symbolic link", instanceID)
 	}
 	data, err := c.permits().read(instanceID)
 	if err != nil {
@@ -113,4 +109,22 @@ func (c *Config) Permit(instanceID string) (*gate.Permit, error) {
 	}
 	p := &gate.Permit{}
 	return p, json.Unmarshal(data, p)
+}
+
+// DomainNamed is gate.Gate.DomainNamed for the driver with this configuration.
+func (c *Config) DomainNamed(ctx context.Context, name string) (string, error) {
+	own := newLink(c)
+	defer own.close()
+	return call(ctx, own, "look for a domain", func(s *session) (string, error) {
+		found, err := s.DomainLookupByName(name)
+		if golibvirt.IsNotFound(err) {
+			return "", nil
+		}
+		return uuid.UUID(found.UUID).String(), err
+	})
+}
+
+// Dial connects to the libvirtd of the driver with this configuration.
+func (c *Config) Dial(ctx context.Context) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "unix", cmp.Or(c.Socket, Socket()))
 }

@@ -5,9 +5,10 @@ package libvirt
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"net"
 	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -27,30 +29,79 @@ func (h *testHost) openGate(settings map[string]any) {
 	h.settings["live_migration_uri"] = fmt.Sprintf("qemu+tcp://%%s:%d/system", l.Addr().(*net.TCPAddr).Port)
 	h.settings["live_migration_with_native_tls"] = true
 	c := &Config{InstancesDir: cmp.Or(settings["instances_dir"], h.settings["instances_dir"]).(string),
-		StateDir: h.settings["state_dir"].(string)}
+		StateDir: h.settings["state_dir"].(string), Socket: h.bed.socket}
+	c.setDefaults()
 	go func() {
 		for {
 			source, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go relay(source, h.bed.socket, c.Permit)
+			go h.relay(source, c)
 		}
 	}()
 }
 
-func relay(source net.Conn, socket string, permits gate.Permits) {
+func (h *testHost) relay(source net.Conn, c *Config) {
 	defer source.Close()
-	libvirtd, err := net.Dial("unix", socket)
+	libvirtd, err := c.Dial(h.t.Context())
 	if err != nil {
 		return
 	}
 	defer libvirtd.Close()
-	go func() {
-		_, _ = io.Copy(source, libvirtd)
-		_ = source.Close()
-	}()
-	_ = gate.Relay(libvirtd, source, permits, hclog.NewNullLogger())
+	(&gate.Gate{Source: source, Libvirtd: libvirtd, Permits: c.Permit, Log: hclog.NewNullLogger(),
+		DomainNamed: func(name string) (string, error) { return c.DomainNamed(h.t.Context(), name) },
+		TrustingSource: func(start func()) error {
+			h.arrivals.Add(1)
+			start()
+			return nil
+		}}).Relay()
+}
+
+func TestMigrationWaitsUntilQEMUTrustsTheDestination(t *testing.T) {
+	t.Parallel()
+	bed := realBed(t)
+	dest := bed.migrating(t)[1]
+	source, err := bed.addPeer(4, "")
+	must(t, err)
+	_, err = script(filepath.Join("..", "..", "scripts", "libvirtd", "certify"), t.TempDir(),
+		filepath.Join(source.dir, "v"), source.address)
+	must(t, err)
+	file := func(b *testBed) string { return filepath.Join(b.dir, "v", "pki", "qemu", "ca-cert.pem") }
+	read := func(b *testBed) []byte {
+		text, err := os.ReadFile(file(b))
+		must(t, err)
+		return text
+	}
+	own, both := read(source), slices.Concat(read(dest), read(source))
+	must(t, atomicfile.Write(file(dest), both, 0o644))
+	shared := map[string]any{"shared_storage": true, "disk_cache": "none", "call_timeout": "2m"}
+	for _, settings := range []map[string]any{{"call_timeout": "2m"}, shared} { // with a copy of the disks, and without
+		must(t, atomicfile.Write(file(source), own, 0o644))
+		m := &move{t: t, from: source.host(t, settings), to: dest.host(t, settings)}
+		m.spec = m.from.marked()
+		progress := m.prepare().begin()
+		for p := range progress {
+			require.False(t, p.Done, p.Err)
+			if m.to.arrivals.Load() > 1 {
+				break
+			}
+		}
+		must(t, atomicfile.Write(file(source), both, 0o644))
+		require.Empty(t, result(progress))
+		m.requireArrived()
+	}
+}
+
+func TestDomainIsFoundByItsName(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	for name, want := range map[string]string{h.guest(spec).domain.Name: spec.InstanceID, "no such domain": ""} {
+		id, err := h.host.cfg.DomainNamed(t.Context(), name)
+		must(t, err)
+		require.Equal(t, want, id)
+	}
 }
 
 func TestArrivingGuestKeepsToItsPermit(t *testing.T) {

@@ -229,7 +229,7 @@ func (h *host) drive(t *transfer, g *guest, k *handshake, spec *driver.InstanceS
 			return err
 		}
 		result = make(chan error, 1)
-		h.wait.Go(func() { result <- h.perform(g, k, spec) })
+		h.wait.Go(func() { result <- h.performTrusting(t, g, k, spec) })
 	}
 	deadline, forced := time.Now().Add(h.transferLimit(g, k)), false
 	stall := stallWatch{limit: time.Duration(h.cfg.CallTimeout)}

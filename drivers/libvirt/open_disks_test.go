@@ -115,7 +115,7 @@ func TestGuestSurvivesTheReaderOfItsDisks(t *testing.T) {
 	req := &driver.OpenDisksRequest{Spec: next(spec), Names: []string{driver.EphemeralDiskName(0), volume.ID}}
 	h.open(req, func(opened *driver.OpenedDisks, _ []*nbd.Conn) {
 		for _, d := range slices.Repeat(opened.Disks, 5) {
-			require.Equal(t, h.pulls(), d.Socket == h.guest(spec).folder.privateSocket())
+			require.Equal(t, h.pulls(), d.Socket == h.guest(spec).folder.privateSocket(pullSocket))
 			reader := exec.Command("qemu-img", "bench", "-c", "1000000000", "-d", "16", "-s", "1M", "-f", "raw",
 				fmt.Sprintf("nbd+unix:///%s?socket=%s", d.Export, d.Socket))
 			must(t, reader.Start())
@@ -124,7 +124,7 @@ func TestGuestSurvivesTheReaderOfItsDisks(t *testing.T) {
 			require.EqualError(t, reader.Wait(), "signal: killed")
 		}
 	})
-	require.NoFileExists(t, h.guest(spec).folder.privateSocket())
+	require.NoFileExists(t, h.guest(spec).folder.privateSocket(pullSocket))
 	require.Equal(t, started, inspect(t, h.Driver, spec.InstanceID).StartedAt)
 	l.requireAllBlocks(volume)
 }

@@ -2,9 +2,6 @@ package libvirt
 
 import (
 	"context"
-	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -33,11 +30,6 @@ func (h *host) survivesReaders(ctx context.Context, g *guest) bool {
 	return err == nil && major >= firstPullingQEMU
 }
 
-// privateSocket returns a second name of pullSocket, outside of the folder that QEMU can write.
-func (f folder) privateSocket() string {
-	return filepath.Join(filepath.Dir(f.sockets()), ".backup-"+filepath.Base(f.path()))
-}
-
 // beginPull makes QEMU export the disks, and calls begun right after their moment.
 func (o *opening) beginPull(ctx context.Context, p power, sources []disktool.Source,
 	begun func() error) (disks []driver.OpenedDisk, _ error) {
@@ -50,38 +42,20 @@ func (o *opening) beginPull(ctx context.Context, p power, sources []disktool.Sou
 	if err := begun(); err != nil {
 		return nil, err
 	}
-	if err := takeSocket(job.socket, f.privateSocket()); err != nil {
+	private := f.privateSocket(pullSocket)
+	if err := takeSocket(job.socket, private); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, confine.HeaderTimeout)
 	defer cancel()
 	for i, s := range files {
-		size, err := nbd.Size(ctx, "unix", f.privateSocket(), s.target)
+		size, err := nbd.Size(ctx, "unix", private, s.target)
 		if err != nil {
 			return nil, err
 		}
-		disks = append(disks, driver.OpenedDisk{Name: sources[i].Name, Socket: f.privateSocket(), Export: s.target,
-			Size: size})
+		disks = append(disks, driver.OpenedDisk{Name: sources[i].Name, Socket: private, Export: s.target, Size: size})
 	}
 	return disks, nil
-}
-
-// takeSocket gives QEMU's socket a name that QEMU cannot point elsewhere, and closes it to other users.
-func takeSocket(path, private string) error {
-	if err := os.Link(path, private); err != nil { // it follows no symbolic link
-		return err
-	}
-	info, err := os.Lstat(private)
-	if err != nil {
-		return err
-	}
-	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("%s is no socket", path)
-	}
-	if err := os.Chown(private, os.Getuid(), os.Getgid()); err != nil {
-		return err
-	}
-	return os.Chmod(private, 0o600)
 }
 
 // pull calls use with the exports of beginPull, and makes sure that their job has lasted to the end.

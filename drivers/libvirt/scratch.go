@@ -245,7 +245,7 @@ func (f folder) scratchFiles() (paths []string) {
 
 // removeScratchFiles removes the sockets first, because only scratch files make a new driver look for them.
 func (f folder) removeScratchFiles() error {
-	return removeFiles(append([]string{f.privateSocket(), f.file(pullSocket)}, f.scratchFiles()...)...)
+	return removeFiles(append([]string{f.privateSocket(pullSocket), f.file(pullSocket)}, f.scratchFiles()...)...)
 }
 
 // releaseScratch ends the job and removes the files of a call, or leaves that to sweepScratch.

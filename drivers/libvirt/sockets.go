@@ -2,6 +2,11 @@ package libvirt
 
 import (
 	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -20,6 +25,39 @@ func (f folder) sockets() string {
 // linkSockets makes the paths of folder.sockets valid until the next reboot.
 func (c *Config) linkSockets() error {
 	_, err := socketdir.Link(c.InstancesDir, socketRoom)
+	return err
+}
+
+// privateSocket returns a second name of one of the folder's sockets, outside of what QEMU can write.
+func (f folder) privateSocket(name string) string {
+	return filepath.Join(filepath.Dir(f.sockets()), "."+strings.TrimSuffix(name, ".sock")+"-"+filepath.Base(f.path()))
+}
+
+// takeSocket gives QEMU's socket a name that QEMU cannot point elsewhere, and closes it to other users.
+func takeSocket(path, private string) error {
+	unchecked := private + "." + rand.Text()
+	if err := os.Link(path, unchecked); err != nil { // it follows no symbolic link
+		return err
+	}
+	defer func() { _ = os.Remove(unchecked) }() // a rename onto the same file leaves both names
+	info, err := os.Lstat(unchecked)
+	if err != nil {
+		return err
+	}
+	if info.Mode().Type() != fs.ModeSocket {
+		return fmt.Errorf("%s is no socket", path)
+	}
+	if err := errors.Join(os.Chown(unchecked, os.Getuid(), os.Getgid()), os.Chmod(unchecked, 0o600)); err != nil {
+		return err
+	}
+	return os.Rename(unchecked, private)
+}
+
+// removePrivateSockets removes the second names of the consoles' sockets.
+func (f folder) removePrivateSockets() (err error) {
+	for _, name := range domain.Sockets() {
+		err = errors.Join(err, removeFiles(f.privateSocket(name)))
+	}
 	return err
 }
 

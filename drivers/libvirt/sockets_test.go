@@ -66,3 +66,45 @@ func TestLongInstancesDir(t *testing.T) {
 	m.requireArrived()
 	requireConsoles(m.to)
 }
+
+// QEMU can write its folder, and so can a host that shares the storage.
+func TestLinksInAFolderAreNotFollowed(t *testing.T) {
+	t.Parallel()
+	h := realBed(t).host(t, nil)
+	spec := h.marked()
+	id, f := spec.InstanceID, h.guest(spec).folder
+	plant := func(target, name string) {
+		must(t, removeFiles(name))
+		must(t, os.Symlink(target, name))
+	}
+	secret, content := filepath.Join(t.TempDir(), "secret"), strings.Repeat("secret\n", 1<<16)
+	must(t, os.WriteFile(secret, []byte(content), 0o600))
+	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
+
+	plant(secret, f.consoleLog())
+	plant(secret+".new", f.borrowing())
+	_, err := h.ConsoleOutput(t.Context(), &driver.ConsoleOutputRequest{InstanceID: id})
+	require.ErrorContains(t, err, "escapes")
+	require.ErrorContains(t, boundLog(f.consoleLog(), collapseUnit), "escapes")
+	require.ErrorContains(t, f.touch(f.borrowing()), "escapes")
+
+	if os.Geteuid() == 0 { // any other agent has the rights of QEMU
+		request := &driver.ConsoleEndpointRequest{InstanceID: id, Kind: driver.ConsoleVNC}
+		before, err := h.ConsoleEndpoint(t.Context(), request)
+		must(t, err)
+		vnc, err := os.Stat(f.vncSocket())
+		must(t, err)
+		plant(h.bed.socket, f.vncSocket())
+		after, err := os.Stat(before.Socket)
+		must(t, err)
+		require.True(t, os.SameFile(vnc, after), "the socket can be replaced before the agent connects")
+		_, err = h.ConsoleEndpoint(t.Context(), request)
+		require.ErrorContains(t, err, "is no socket")
+	}
+
+	h.stop(spec)
+	require.ErrorContains(t, h.Start(t.Context(), &next(spec).InstanceRef), "is a symbolic link")
+	require.True(t, hasContent(secret, content))
+	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: next(spec).InstanceRef, DestroyDisks: true}))
+	require.Empty(t, h.files())
+}

@@ -251,7 +251,7 @@ func (c *pathChange) pause(ctx context.Context) error {
 		return nil
 	}
 	// plain write: the pause does not outlast a loss of power
-	if err := os.WriteFile(g.folder.borrowing(), nil, 0o600); err != nil {
+	if err := g.folder.touch(g.folder.borrowing()); err != nil {
 		return fileError(what, err)
 	}
 	err := do(ctx, c.host.slow, what, func(s *session) error { return s.DomainSuspend(g.domain) })

@@ -19,13 +19,19 @@ type Migration struct {
 	Dir    MigrationDir
 	HostID structs.HostID
 	Names  []string // at which other hosts reach it
-	// Listen is the address at which other hosts expect libvirt, and Dial connects to this host's.
-	Listen string
-	Dial   func(context.Context) (net.Conn, error)
-	// Permits says which guests may arrive.
-	Permits gate.Permits
+	// Listen is the address at which other hosts expect libvirt, and Libvirt returns this host's.
+	Listen  string
+	Libvirt func() (Libvirt, error)
 
-	mu sync.Mutex // held by Update
+	mu    sync.Mutex // held by Update
+	trust migrationTrust
+}
+
+// Libvirt is what a gate.Gate needs of the destination's libvirtd and driver.
+type Libvirt interface {
+	Dial(ctx context.Context) (net.Conn, error)
+	Permit(instanceID string) (*gate.Permit, error)
+	DomainNamed(ctx context.Context, name string) (string, error)
 }
 
 // migrationPeriods is the number of periods of Member.Run between two updates. Another host stays trusted that long
@@ -71,9 +77,8 @@ func (c *Migration) Update(ctx context.Context) error {
 	if err := c.Dir.CheckOwn(); err != nil {
 		return err
 	}
-	libvirt, qemu := c.Dir.libvirt(), c.Dir.qemu()
-	forLibvirt, err1 := libvirt.csr()
-	forQEMU, err2 := qemu.csr()
+	forLibvirt, err1 := c.Dir.libvirt().csr()
+	forQEMU, err2 := c.Dir.qemu().csr()
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
 	}
@@ -81,10 +86,7 @@ func (c *Migration) Update(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := qemu.install(&resp.QEMU); err != nil {
-		return err
-	}
-	return libvirt.install(&resp.Libvirt) // last: its certificate says that all files are there
+	return c.trust.set(c.Dir, resp)
 }
 
 func (c *Migration) ask(ctx context.Context, req *migrationRequest) (*migrationResponse, error) {

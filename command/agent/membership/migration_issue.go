@@ -42,6 +42,8 @@ type issued struct {
 type migrationResponse struct {
 	Libvirt issued `codec:"l"`
 	QEMU    issued `codec:"q"`
+	// Sources has the host that each arriving instance comes from.
+	Sources map[structs.InstanceID]structs.HostID `codec:"s"`
 }
 
 // party is a host at one end of a connection.
@@ -50,8 +52,14 @@ type party struct {
 	end  ca.End
 }
 
-// migrationPeers returns the other parties of a host's live migrations, sorted.
-func migrationPeers(r state.Reader, host structs.HostID) (peers []party) {
+// caName returns the name of the CA that signs the party's certificate for a program.
+func (p party) caName(program string) string {
+	return fmt.Sprintf("%s%s %d %s", migrationCA, program, p.end, p.host)
+}
+
+// migrationPeers returns the other parties of a host's live migrations, sorted, and migrationResponse.Sources.
+func migrationPeers(r state.Reader, host structs.HostID) (peers []party, _ map[structs.InstanceID]structs.HostID) {
+	sources := map[structs.InstanceID]structs.HostID{}
 	for c := range instances.ClaimsOnHost(r, host) {
 		ins := instances.GetInstance(r, c.InstanceID)
 		if ins == nil {
@@ -61,6 +69,7 @@ func migrationPeers(r state.Reader, host structs.HostID) (peers []party) {
 		case !m.Open() || m.Type != instances.MigrationLive || m.DestID == "":
 		case m.DestID == host:
 			peers = append(peers, party{m.SourceID, ca.Connecting})
+			sources[ins.ID] = m.SourceID
 		case m.SourceID == host:
 			peers = append(peers, party{m.DestID, ca.Accepting})
 		}
@@ -68,7 +77,7 @@ func migrationPeers(r state.Reader, host structs.HostID) (peers []party) {
 	slices.SortFunc(peers, func(a, b party) int {
 		return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.end, b.end))
 	})
-	return slices.Compact(peers)
+	return slices.Compact(peers), sources
 }
 
 // rpcCertifyMigration is Member.CertifyMigration. As in rpcSync, the host must be registered.
@@ -82,10 +91,10 @@ func (m *Member) rpcCertifyMigration(ctx context.Context, req *migrationRequest)
 	case len(req.Names) == 0 || len(req.Names) > maxNames:
 		return nil, structs.Errorf(structs.KindInvalid, "a host has 1 to %d addresses for migrations", maxNames)
 	}
-	peers := migrationPeers(r, req.HostID)
+	peers, sources := migrationPeers(r, req.HostID)
 	forLibvirt, err1 := m.issue("libvirt", req, req.Libvirt, peers)
 	forQEMU, err2 := m.issue("qemu", req, req.QEMU, peers)
-	return &migrationResponse{forLibvirt, forQEMU}, cmp.Or(err1, err2)
+	return &migrationResponse{forLibvirt, forQEMU, sources}, cmp.Or(err1, err2)
 }
 
 func (m *Member) issue(program string, req *migrationRequest, der []byte, peers []party) (out issued, _ error) {
@@ -94,7 +103,7 @@ func (m *Member) issue(program string, req *migrationRequest, der []byte, peers 
 		return out, structs.Errorf(structs.KindInvalid, "%w", err)
 	}
 	for i, p := range append([]party{{req.HostID, ends[0]}, {req.HostID, ends[1]}}, peers...) {
-		authority, err := m.authority.Derive(fmt.Sprintf("%s%s %d %s", migrationCA, program, p.end, p.host))
+		authority, err := m.authority.Derive(p.caName(program))
 		if err == nil && i < len(ends) {
 			out.Certs[i], err = authority.SignEnd(p.end, string(p.host), csr, req.Names, m.cfg.Lifetime)
 		}

@@ -5,10 +5,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
+	"fmt"
 	"io"
 	"net"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // The agent accepts libvirt's TLS connections in place of libvirtd, and passes them through a gate. libvirtd could
@@ -80,26 +80,24 @@ func (c *Migration) admit(ctx context.Context, conn net.Conn) *tls.Conn {
 
 // forward connects a host to libvirt until one of them closes, the host is not trusted any more, or ctx ends.
 func (c *Migration) forward(ctx context.Context, peer *tls.Conn) {
-	libvirt, err := c.Dial(ctx)
+	closed, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	var libvirtd net.Conn
+	host, err := c.Libvirt()
+	if err == nil {
+		libvirtd, err = host.Dial(ctx)
+	}
 	if err != nil {
 		c.Member.cfg.Logger.Warn("cannot pass a live migration on to libvirt", "error", err)
 		return
 	}
-	defer func() { _ = libvirt.Close() }()
-	closed, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer end()
+	defer func() { _ = libvirtd.Close() }()
 	if _, err := io.WriteString(peer, admitted); err != nil {
 		return
 	}
 	go func() {
-		_, _ = io.Copy(peer, libvirt)
+		c.gateFor(closed, peer, host, libvirtd).Relay()
 		end()
-	}()
-	go func() {
-		err := gate.Relay(libvirt, peer, c.Permits, c.Member.cfg.Logger.With("from", peer.RemoteAddr()))
-		if !errors.Is(err, os.ErrDeadlineExceeded) {
-			end()
-		}
 	}()
 	issuer := peer.ConnectionState().VerifiedChains[0][1]
 	isIssuer := func(c *x509.Certificate) bool { return bytes.Equal(c.RawTBSCertificate, issuer.RawTBSCertificate) }
@@ -110,4 +108,19 @@ func (c *Migration) forward(ctx context.Context, peer *tls.Conn) {
 	}
 	_ = peer.SetReadDeadline(time.Now()) // no further requests
 	wait.Sleep(closed, answerTimeout)
+}
+
+// gateFor returns the gate of a connection, which passes only the guests that the servers expect from the peer.
+func (c *Migration) gateFor(ctx context.Context, peer *tls.Conn, host Libvirt, libvirtd net.Conn) *gate.Gate {
+	source := structs.HostID(peer.ConnectionState().PeerCertificates[0].Subject.CommonName)
+	return &gate.Gate{Source: peer, Libvirtd: libvirtd, Log: c.Member.cfg.Logger.With("from", peer.RemoteAddr()),
+		Permits: func(id string) (*gate.Permit, error) {
+			if c.trust.sourceOf(structs.InstanceID(id)) != source {
+				return nil, fmt.Errorf("it does not expect the instance %.50q from host %s", id, source)
+			}
+			return host.Permit(id)
+		},
+		DomainNamed:    func(name string) (string, error) { return host.DomainNamed(ctx, name) },
+		TrustingSource: func(start func()) error { return c.trust.whileOnly(c.Dir, source, start) },
+	}
 }

@@ -13,76 +13,160 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/drivers/libvirt/gate"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-func TestLibvirtIsReachedOnlyFromTheSourceOfAMigration(t *testing.T) {
-	t.Parallel()
+// pipedLibvirt expects each guest, and hands each connection to the test.
+type pipedLibvirt chan net.Conn
+
+func (l pipedLibvirt) Dial(context.Context) (net.Conn, error) {
+	near, far := net.Pipe()
+	l <- far
+	return near, far.SetDeadline(time.Now().Add(time.Minute))
+}
+
+func (pipedLibvirt) Permit(string) (*gate.Permit, error) { return &gate.Permit{}, nil }
+
+// DomainNamed takes each name for that of the instance with this id.
+func (pipedLibvirt) DomainNamed(_ context.Context, name string) (string, error) { return name, nil }
+
+// arrivals has the host "own", which accepts migrations, and the host "other".
+type arrivals struct {
+	t       *testing.T
+	hosts   map[structs.HostID]*Migration
+	address string
+	reached pipedLibvirt
+	sources map[structs.InstanceID]structs.HostID
+}
+
+func newArrivals(t *testing.T) *arrivals {
 	root, _, err := ca.New("test", 48*time.Hour)
 	require.NoError(t, err)
 	m := &Member{authority: &authority{Authority: root},
 		cfg: Config{Lifetime: time.Hour, Logger: hclog.NewNullLogger()}}
-	dirs := map[structs.HostID]MigrationDir{"own": MigrationDir(t.TempDir()), "other": MigrationDir(t.TempDir())}
-	certify := func(host structs.HostID, peers ...party) {
-		files := dirs[host].libvirt()
-		csr, err := files.csr()
-		require.NoError(t, err)
-		answer, err := m.issue("libvirt", &migrationRequest{HostID: host, Names: []string{"127.0.0.1"}}, csr, peers)
-		require.NoError(t, err)
-		require.NoError(t, files.install(&answer))
+	a := &arrivals{t: t, hosts: map[structs.HostID]*Migration{}, reached: make(pipedLibvirt, 1)}
+	for _, id := range []structs.HostID{"own", "other"} {
+		a.hosts[id] = &Migration{Member: m, Dir: MigrationDir(t.TempDir()),
+			Libvirt: func() (Libvirt, error) { return a.reached, nil }}
+		a.certify(id)
 	}
-	certify("own")
-	certify("other")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	reached := make(chan net.Conn, 1)
-	go (&Migration{Member: m, Dir: dirs["own"], Dial: func(context.Context) (net.Conn, error) {
-		near, far := net.Pipe()
-		reached <- far
-		return near, nil
-	}}).serve(t.Context(), l)
-	connect := func(end int) (net.Conn, error) {
-		files := dirs["other"].libvirt()
-		pair, err := tls.LoadX509KeyPair(files.certs[end], files.keys[end])
-		require.NoError(t, err)
-		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{InsecureSkipVerify: true,
-			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }})
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-		require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
-		_, err = conn.Read(make([]byte, 1))
-		return conn, err
+	a.address = l.Addr().String()
+	go a.hosts["own"].serve(t.Context(), l)
+	return a
+}
+
+func (a *arrivals) certify(host structs.HostID, peers ...party) {
+	c := a.hosts[host]
+	issue := func(program string, files fileSet) issued {
+		csr, err := files.csr()
+		require.NoError(a.t, err)
+		request := &migrationRequest{HostID: host, Names: []string{"127.0.0.1"}}
+		answer, err := c.Member.issue(program, request, csr, peers)
+		require.NoError(a.t, err)
+		return answer
 	}
-	_, err = connect(0)
+	answer := &migrationResponse{issue("libvirt", c.Dir.libvirt()), issue("qemu", c.Dir.qemu()), a.sources}
+	require.NoError(a.t, c.trust.set(c.Dir, answer))
+}
+
+// connect connects "other" to "own" with its certificate for one end.
+func (a *arrivals) connect(end int) (net.Conn, error) {
+	files := a.hosts["other"].Dir.libvirt()
+	pair, err := tls.LoadX509KeyPair(files.certs[end], files.keys[end])
+	require.NoError(a.t, err)
+	conn, err := tls.Dial("tcp", a.address, &tls.Config{InsecureSkipVerify: true,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }})
+	require.NoError(a.t, err)
+	a.t.Cleanup(func() { _ = conn.Close() })
+	require.NoError(a.t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	_, err = conn.Read(make([]byte, 1))
+	return conn, err
+}
+
+// message returns a message of libvirt's protocol with numbers, and texts that need no padding.
+func message(procedure uint32, args ...any) []byte {
+	var body []byte
+	for _, arg := range args {
+		if text, ok := arg.(string); ok {
+			body = append(binary.BigEndian.AppendUint32(body, uint32(len(text))), text...)
+		} else {
+			body = binary.BigEndian.AppendUint32(body, uint32(arg.(int)))
+		}
+	}
+	header, _ := binary.Append(nil, binary.BigEndian, [7]uint32{28 + uint32(len(body)), 0x20008086, 1, procedure})
+	return append(header, body...)
+}
+
+// exchange writes a message to one connection, and returns the next that arrives at another.
+func exchange(t *testing.T, from, to net.Conn, sent []byte) string {
+	_, err := from.Write(sent)
+	require.NoError(t, err)
+	got := make([]byte, 1000)
+	n, err := to.Read(got)
+	require.NoError(t, err)
+	return string(got[:n])
+}
+
+func TestSourceReachesOnlyItsOwnGuests(t *testing.T) {
+	t.Parallel()
+	a := newArrivals(t)
+	a.sources = map[structs.InstanceID]structs.HostID{"mine": "other", "your": "third"}
+	peers := []party{{"other", ca.Connecting}, {"third", ca.Connecting}, {"x other", ca.Accepting}}
+	a.certify("own", peers...)
+	trusted := func() (names []string) {
+		for _, authority := range a.hosts["own"].Dir.qemu().trusted()[len(ends):] {
+			names = append(names, authority.Subject.CommonName)
+		}
+		return names
+	}
+	conn, err := a.connect(0)
+	require.NoError(t, err)
+	libvirt := <-a.reached
+	const prepare, finish, typeString = 303, 306, 7
+	phase := func(procedure uint32, name string) []byte {
+		return message(procedure, 1, "destination_name", typeString, name, "", 0)
+	}
+	for _, procedure := range []uint32{prepare, finish} {
+		require.Contains(t, exchange(t, conn, conn, phase(procedure, "your")), `the instance "your" from host other`)
+	}
+
+	require.Equal(t, string(phase(prepare, "mine")), exchange(t, conn, libvirt, phase(prepare, "mine")))
+	a.certify("own", peers...) // an update while QEMU starts
+	require.Equal(t, []string{"migration qemu 2 other"}, trusted())
+	exchange(t, libvirt, conn, message(prepare))
+	require.Eventually(t, func() bool { return len(trusted()) == len(peers) }, time.Minute, 10*time.Millisecond)
+	a.certify("own") // waits for the last write
+}
+
+func TestLibvirtIsReachedOnlyFromTheSourceOfAMigration(t *testing.T) {
+	t.Parallel()
+	a := newArrivals(t)
+	_, err := a.connect(0)
 	require.Error(t, err, "without a migration")
 
-	certify("own", party{"other", ca.Accepting})
+	a.certify("own", party{"other", ca.Accepting})
 	for end := range ends {
-		_, err = connect(end)
+		_, err = a.connect(end)
 		require.Error(t, err, "from the destination")
 	}
 
-	certify("own", party{"other", ca.Connecting})
-	conn, err := connect(0)
+	a.certify("own", party{"other", ca.Connecting})
+	conn, err := a.connect(0)
 	require.NoError(t, err)
-	libvirt := <-reached
-	call := func(procedure uint32) [7]uint32 { return [7]uint32{28, 0x20008086, 1, procedure} }
+	libvirt := <-a.reached
 	const defineDomain, listLogins = 11, 66
-	require.NoError(t, binary.Write(conn, binary.BigEndian, [][7]uint32{call(defineDomain), call(listLogins)}))
-	var passed [7]uint32
-	require.NoError(t, binary.Read(libvirt, binary.BigEndian, &passed))
-	require.Equal(t, call(listLogins), passed)
-	refusal := make([]byte, 1000)
-	n, err := conn.Read(refusal)
-	require.NoError(t, err)
-	require.Contains(t, string(refusal[:n]), "procedure 11 is not allowed")
+	require.Contains(t, exchange(t, conn, conn, message(defineDomain)), "procedure 11 is not allowed")
+	require.Equal(t, string(message(listLogins)), exchange(t, conn, libvirt, message(listLogins)))
 
-	certify("own")
-	_, err = io.WriteString(libvirt, "!")
+	a.certify("own")
+	_, err = libvirt.Write(message(listLogins))
 	require.NoError(t, err)
 	if !testing.Short() { // it takes answerTimeout
 		rest, _ := io.ReadAll(conn)
-		require.Equal(t, "!", string(rest))
+		require.Equal(t, message(listLogins), rest)
 		_, err = libvirt.Read(make([]byte, 1))
 		require.ErrorIs(t, err, io.EOF)
 	}

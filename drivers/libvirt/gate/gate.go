@@ -5,32 +5,75 @@ package gate
 
 import (
 	"errors"
-	"fmt"
 	"io"
-	"slices"
-	"strings"
+	"os"
+	"sync"
 
-	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/digitalocean/go-libvirt/socket"
 	"github.com/hashicorp/go-hclog"
 )
 
-// Permits returns the permit of an instance for which this host waits, and an error for any other.
-type Permits func(instanceID string) (*Permit, error)
+// Gate guards one connection.
+type Gate struct {
+	// Source and Libvirtd must allow concurrent writes, as a net.Conn does.
+	Source, Libvirtd io.ReadWriter
+	// Permits has only the guests that this source may send.
+	Permits Permits
+	// DomainNamed returns the UUID of the domain with a name, or "" if there is none.
+	DomainNamed func(name string) (string, error)
+	// TrustingSource calls start, unless it fails. A QEMU that starts meanwhile accepts no other host than the source.
+	TrustingSource func(start func()) error
+	Log            hclog.Logger
 
-// Relay copies the calls of one connection to libvirtd until that fails, and answers those that it refuses. The
-// caller copies libvirtd's answers. They do not mix with a refusal, because the source makes one call at a time.
-func Relay(libvirtd io.Writer, source io.ReadWriter, permits Permits, log hclog.Logger) error {
+	prepared bool // the source has asked for a QEMU
+}
+
+// Relay passes the source's calls and libvirtd's answers until one side ends. After a read deadline of Source it still
+// passes answers. The caller closes both sides.
+func (g *Gate) Relay() {
+	ended, started := make(chan struct{}, 2), make(chan struct{})
+	go func() {
+		g.passAnswers(sync.OnceFunc(func() { close(started) }))
+		ended <- struct{}{}
+	}()
+	go func() {
+		if err := g.passCalls(started); !errors.Is(err, os.ErrDeadlineExceeded) {
+			ended <- struct{}{}
+		}
+	}()
+	<-ended
+}
+
+// passAnswers calls started once libvirtd has started the guest's QEMU, has failed to, or is gone.
+func (g *Gate) passAnswers(started func()) {
+	defer started()
 	for {
-		m, err := readMessage(source)
+		m, err := readMessage(g.Libvirtd)
+		if err != nil {
+			return
+		}
+		if m.is(procMigratePrepare) {
+			started()
+		}
+		if _, err := g.Source.Write(m.raw); err != nil {
+			return
+		}
+	}
+}
+
+func (g *Gate) passCalls(started <-chan struct{}) error {
+	for {
+		m, err := readMessage(g.Source)
 		if err != nil {
 			return err
 		}
-		if reason := permits.checkMessage(m); reason != nil {
-			log.Warn("refused a live migration", "reason", reason)
-			_, err = source.Write(m.failure("the destination refuses the migration: " + reason.Error()))
-		} else {
-			_, err = libvirtd.Write(m.raw)
+		switch reason := g.checkMessage(m); {
+		case reason != nil:
+			err = g.refuse(m, reason)
+		case m.is(procMigratePrepare):
+			g.prepared = true
+			go g.prepare(m, started) // it waits, and libvirt's keepalives must pass meanwhile
+		default:
+			_, err = g.Libvirtd.Write(m.raw)
 		}
 		if err != nil {
 			return err
@@ -38,96 +81,20 @@ func Relay(libvirtd io.Writer, source io.ReadWriter, permits Permits, log hclog.
 	}
 }
 
-func (permits Permits) checkMessage(m *message) error {
-	if m.Program == programKeepalive {
-		return nil
-	}
-	if m.Program != programRemote || m.Type != socket.Call {
-		return fmt.Errorf("a message of type %d to the program %#x is not allowed", m.Type, m.Program)
-	}
-	switch m.Procedure {
-	case procAuthList, procSupportsFeature, procRegisterCloseCallback, procUnregisterCloseCallback, procClose:
-		return nil
-	case procOpen:
-		return checkOpen(m.arguments())
-	case procMigratePrepare, procMigrateFinish:
-		return permits.checkPhase(m.arguments())
-	}
-	return fmt.Errorf("libvirt's procedure %d is not allowed", m.Procedure)
-}
-
-// checkOpen refuses other URIs than QEMU's, because libvirtd would follow them, for example by running a command.
-func checkOpen(args *decoder) error {
-	uri := args.optionalText()
-	if args.err == nil && uri != "qemu:///system" && uri != "qemu:///session" {
-		return fmt.Errorf("the URI %.100q is not allowed", uri)
-	}
-	return args.err
-}
-
-// checkPhase checks the arguments with which both phases begin. Only flags follow.
-func (permits Permits) checkPhase(args *decoder) error {
-	params, cookie := args.parameters(), args.text()
-	if args.err != nil {
-		return args.err
-	}
-	for _, p := range params {
-		if err := permits.checkParameter(p); err != nil {
-			return err
+// prepare passes the call that starts QEMU.
+func (g *Gate) prepare(m *message, started <-chan struct{}) {
+	err := g.TrustingSource(func() {
+		if _, err := g.Libvirtd.Write(m.raw); err == nil { // passAnswers notices a failure
+			<-started
 		}
-	}
-	if cookie == "" {
-		return nil
-	}
-	root, err := parse(strings.TrimSuffix(cookie, "\x00"))
+	})
 	if err != nil {
-		return err
+		_ = g.refuse(m, err) // passCalls notices a failure
 	}
-	for _, stored := range root.named("domain") { // libvirtd keeps it for the guest's next start
-		if err := permits.checkDomain(stored); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
-// harmless has the parameters that may have any value.
-var harmless = []string{
-	golibvirt.MigrateParamBandwidth, golibvirt.MigrateParamListenAddress, golibvirt.MigrateParamMigrateDisks,
-	golibvirt.MigrateParamParallelConnections, golibvirt.MigrateParamTLSDestination,
-}
-
-func (permits Permits) checkParameter(p parameter) error {
-	switch {
-	case p.name == golibvirt.MigrateParamDestXML, p.name == golibvirt.MigrateParamPersistXML:
-		return permits.Check(p.text)
-	case p.name == golibvirt.MigrateParamURI && strings.HasPrefix(p.text, "tcp:"): // other kinds name a file
-		return nil
-	case p.name == golibvirt.MigrateParamDestName && isName(p.text):
-		return nil
-	case slices.Contains(harmless, p.name):
-		return nil
-	}
-	return fmt.Errorf("the parameter %.100q with the value %.100q is not allowed", p.name, p.text)
-}
-
-// Check returns an error if a guest with the definition could reach more of the host than its permit has.
-func (permits Permits) Check(definition string) error {
-	domain, err := parse(definition)
-	if err != nil {
-		return err
-	}
-	return permits.checkDomain(domain)
-}
-
-func (permits Permits) checkDomain(domain *element) error {
-	ids := domain.named("uuid")
-	if domain.Name.Local != "domain" || len(ids) != 1 {
-		return errors.New("a definition is not that of a domain with one uuid")
-	}
-	permit, err := permits(string(ids[0].text))
-	if err != nil {
-		return err
-	}
-	return permit.check(domain)
+func (g *Gate) refuse(m *message, reason error) error {
+	g.Log.Warn("refused a live migration", "reason", reason)
+	_, err := g.Source.Write(m.failure("the destination refuses the migration: " + reason.Error()))
+	return err
 }

@@ -5,14 +5,16 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 )
 
-// The driver's tests show that real migrations pass. These are about what must not.
+// These tests cover what the gate refuses. The driver's tests send real migrations through it.
 
 const guest = `<domain type='kvm'><name>n</name><uuid>u</uuid>
 <metadata><k:instance xmlns:k='urn:k'><k:folder path='/any'/></k:instance></metadata>
@@ -132,13 +134,28 @@ func phase(procedure int, name, value, cookie string) []byte {
 	return call(programRemote, procedure, 1, name, typeString, value, cookie, 0, 0)
 }
 
+func newGate(source, libvirtd io.ReadWriter) *Gate {
+	domains := map[string]string{"n": "u", "theirs": "other"}
+	return &Gate{Source: source, Libvirtd: libvirtd, Permits: permits, Log: hclog.NewNullLogger(),
+		DomainNamed: func(name string) (string, error) { return domains[name], nil }}
+}
+
+// relay returns what becomes of calls. The one that starts QEMU passes last.
 func relay(calls []byte) (passed, answers []byte, err error) {
 	var toLibvirtd, toSource bytes.Buffer
-	source := struct {
+	g := newGate(struct {
 		io.Reader
 		io.Writer
-	}{bytes.NewReader(calls), &toSource}
-	err = Relay(&toLibvirtd, source, permits, hclog.NewNullLogger())
+	}{bytes.NewReader(calls), &toSource}, &toLibvirtd)
+	started, last := make(chan struct{}), make(chan func())
+	close(started)
+	g.TrustingSource = func(start func()) error {
+		last <- start
+		return nil
+	}
+	if err = g.passCalls(started); g.prepared {
+		(<-last)()
+	}
 	return toLibvirtd.Bytes(), toSource.Bytes(), err
 }
 
@@ -155,6 +172,9 @@ func TestCalls(t *testing.T) {
 		{call(programRemote, procOpen, 1, "qemu:///system", 0), ""},
 		{phase(procMigratePrepare, "destination_xml", guest, ""), ""},
 		{phase(procMigrateFinish, "migrate_uri", "tcp:host", cookie(guest)), ""},
+		{phase(procMigrateFinish, "destination_name", "n", ""), ""},
+		{phase(procMigrateFinish, "destination_name", "gone", ""), ""},
+		{phase(procMigrateFinish, "destination_name", "theirs", ""), "unexpected"},
 		{call(programQEMU, procOpen), "program 0x20008087"},
 		{call(programRemote, procDefine, guest), "procedure 11"},
 		{call(programRemote, procOpen, 1, "qemu+ext:///system?command=x", 0), "URI"},
@@ -183,6 +203,53 @@ func TestCalls(t *testing.T) {
 		_, _, err := relay(encode(size, programRemote, 1, procClose, 0, 0, 0))
 		require.ErrorContains(t, err, "a message has")
 	}
+}
+
+func TestQEMUStartsWhileOnlyTheSourceIsTrusted(t *testing.T) {
+	t.Parallel()
+	pipe := func() (near, far net.Conn) {
+		near, far = net.Pipe()
+		t.Cleanup(func() { _ = far.Close() })
+		require.NoError(t, far.SetDeadline(time.Now().Add(time.Minute)))
+		return near, far
+	}
+	passes := func(from, to net.Conn, sent []byte) []byte {
+		if sent != nil {
+			_, err := from.Write(sent)
+			require.NoError(t, err)
+		}
+		m, err := readMessage(to)
+		require.NoError(t, err)
+		return m.raw
+	}
+	toSource, source := pipe()
+	toLibvirtd, libvirtd := pipe()
+	g := newGate(toSource, toLibvirtd)
+	turn, released := make(chan struct{}), make(chan struct{})
+	g.TrustingSource = func(start func()) error {
+		<-turn
+		start()
+		close(released)
+		return nil
+	}
+	go g.Relay()
+	prepare, ping := phase(procMigratePrepare, "destination_xml", guest, ""), call(programKeepalive, 1)
+	_, err := source.Write(prepare)
+	require.NoError(t, err)
+	require.Equal(t, ping, passes(source, libvirtd, ping))
+	require.Contains(t, string(passes(source, source, prepare)), "for one guest")
+
+	close(turn)
+	require.Equal(t, prepare, passes(source, libvirtd, nil))
+	require.Equal(t, ping, passes(libvirtd, source, ping))
+	select {
+	case <-released:
+		t.Fatal("other hosts are trusted before QEMU has started")
+	default:
+	}
+	answer := call(programRemote, procMigratePrepare)
+	require.Equal(t, answer, passes(libvirtd, source, answer))
+	<-released
 }
 
 // What has passed once passes again as it is.

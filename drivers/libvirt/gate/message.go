@@ -54,13 +54,17 @@ func readMessage(r io.Reader) (*message, error) {
 	return m, err
 }
 
+func (m *message) is(procedure uint32) bool {
+	return m.Program == programRemote && m.Procedure == procedure
+}
+
 func (m *message) arguments() *decoder { return &decoder{rest: m.raw[headerSize:]} }
 
 // failure returns the reply that makes a call fail with a text.
 func (m *message) failure(text string) []byte {
 	const (
 		present = 1
-		// The domain, three texts, two numbers and the network that an error can have.
+		// libvirt's error has seven more fields (dom, str1 to str3, int1, int2, net). A zero leaves each empty.
 		absentFields = 7
 	)
 	header := m.Header

@@ -3,11 +3,15 @@ package gate
 import (
 	"cmp"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 )
+
+// Permits returns the permit of an instance for which this host waits, and an error for any other.
+type Permits func(instanceID string) (*Permit, error)
 
 // Permit has what the definition of an arriving guest may name on this host. Nothing in it may come from the source.
 type Permit struct {
@@ -27,7 +31,7 @@ type Permit struct {
 type Remote struct {
 	Protocol string `json:"protocol"`
 	Name     string `json:"name"`
-	// Prefix permits each name that begins with Name.
+	// Prefix makes Name match as a prefix. It is for the guest's own disks in Ceph, whose names end in a counter.
 	Prefix bool     `json:"prefix"`
 	Hosts  []string `json:"hosts"`
 }
@@ -84,6 +88,27 @@ func words(lists map[string]string) map[string][]string {
 		split[key] = strings.Fields(list)
 	}
 	return split
+}
+
+// Check returns an error if a guest with the definition could reach more of the host than its permit has.
+func (permits Permits) Check(definition string) error {
+	domain, err := parse(definition)
+	if err != nil {
+		return err
+	}
+	return permits.checkDomain(domain)
+}
+
+func (permits Permits) checkDomain(domain *element) error {
+	ids := domain.named("uuid")
+	if domain.Name.Local != "domain" || len(ids) != 1 {
+		return errors.New("a definition is not that of a domain with one uuid")
+	}
+	permit, err := permits(string(ids[0].text))
+	if err != nil {
+		return err
+	}
+	return permit.check(domain)
 }
 
 func (p *Permit) check(e *element) error {

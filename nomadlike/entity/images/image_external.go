@@ -12,7 +12,7 @@ import (
 const StoreGlance = "glance"
 
 // TagShelved marks an external image that the cluster has protected, because it has the disk of a shelved instance.
-// The cluster lifts that protection to delete the image. It never lifts a user's.
+// The cluster lifts that protection to delete the image. A user's protection stays, if the image has data.
 const TagShelved = "kilonova-shelved"
 
 // ImageMirrorRequest writes what is known of an external image, whatever was known before. An image

@@ -110,7 +110,7 @@ func TestClusterRealGuestsMigrateAtOnce(t *testing.T) {
 			}
 		}
 		for i, to := range round {
-			f.awaitCLI("ACTIVE "+f.clients[to].name, "{{.status}} {{.host}}", "instance", "status", guest(i))
+			f.awaitActive(guest(i), f.clients[to])
 		}
 		at = round
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"syscall"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -90,7 +91,11 @@ func privateEndpoint(g *guest, e *driver.ConsoleEndpoint) (*driver.ConsoleEndpoi
 		return e, nil
 	}
 	private := g.folder.privateSocket(name)
-	if err := takeSocket(g.folder.file(name), private); err != nil {
+	err := takeSocket(e.Socket, private)
+	if errors.Is(err, syscall.EXDEV) { // the operator has given the folder a mount or a quota of its own
+		private, err = e.Socket, g.folder.checkEntries()
+	}
+	if err != nil {
 		return nil, fileError(describe("open the console of", g.id), err)
 	}
 	return &driver.ConsoleEndpoint{Socket: private}, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 const (
@@ -44,7 +45,7 @@ func boundLog(path string, limit int64) (err error) {
 	if err != nil || info.Size() <= limit {
 		return err
 	}
-	file, err := folder(filepath.Dir(path)).open(path, os.O_RDWR|os.O_APPEND)
+	file, err := plainfile.Open(path, os.O_RDWR|os.O_APPEND)
 	if err != nil {
 		return err
 	}

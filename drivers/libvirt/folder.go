@@ -15,6 +15,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"
 )
 
@@ -89,38 +90,22 @@ func (f folder) existing(name string) string {
 	return ""
 }
 
-// checkEntries refuses a folder with a symbolic link or a device, which libvirtd would open as root. QEMU can put one
-// there, and so can a host that shares the storage.
+// checkEntries refuses a folder with a symbolic link, a device or a pipe, which the driver or libvirtd would open as
+// root. QEMU can put one there, and so can a host that shares the storage.
 func (f folder) checkEntries() error {
-	entries, err := os.ReadDir(f.path())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, entry := range entries {
-		if entry.Type()&(fs.ModeSymlink|fs.ModeDevice) != 0 {
-			return fmt.Errorf("%q is a symbolic link or a device (want a plain file)", f.file(entry.Name()))
+	return fs.WalkDir(os.DirFS(f.path()), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return err
+		case name == domain.RootFS && entry.IsDir(): // a container's own files
+			return fs.SkipDir
+		case entry.Type()&(fs.ModeSymlink|fs.ModeDevice|fs.ModeNamedPipe) != 0:
+			return fmt.Errorf("%q is a symbolic link, a device or a pipe (want a regular file)", f.file(name))
 		}
-	}
-	return err
-}
-
-// open is os.OpenFile for a file in the folder. It follows no link that leads out of it.
-func (f folder) open(path string, flags int) (*os.File, error) {
-	root, err := os.OpenRoot(f.path())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = root.Close() }()
-	return root.OpenFile(filepath.Base(path), flags, 0o600)
-}
-
-// touch makes a file in the folder, unless it exists.
-func (f folder) touch(path string) error {
-	file, err := f.open(path, os.O_CREATE|os.O_WRONLY)
-	if err != nil {
-		return err
-	}
-	return file.Close()
+		return nil
+	})
 }
 
 func isFile(path string) bool {
@@ -131,7 +116,7 @@ func isFile(path string) bool {
 // otherHost returns the name of the machine that made the folder, if that is not this one. Two hosts
 // that are wrongly given one instances_dir on shared storage must not remove each other's disks.
 func (h *host) otherHost(f folder) string {
-	name, err := os.ReadFile(f.file("host"))
+	name, err := plainfile.Read(f.file("host"))
 	if err != nil || string(name) == hostname() || hasContent(f.file("host-id"), h.id) {
 		return ""
 	}
@@ -205,7 +190,7 @@ func (f folder) prepare(owner fileOwner, policy selinux.Policy) error {
 	if err := os.Mkdir(f.path(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := f.touch(f.consoleLog()); err != nil {
+	if err := plainfile.Touch(f.consoleLog()); err != nil {
 		return err
 	}
 	return errors.Join(owner.take(f.path()), owner.take(f.consoleLog()), f.label(policy))
@@ -219,7 +204,7 @@ func (f folder) label(policy selinux.Policy) error {
 
 // madeBy returns the operation that made the folder's disks, or "" when there is none.
 func (f folder) madeBy() (string, error) {
-	raw, err := os.ReadFile(f.operation())
+	raw, err := plainfile.Read(f.operation())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

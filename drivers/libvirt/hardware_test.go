@@ -122,6 +122,7 @@ func (w *workbench) requireMayArrive(t *testing.T, plan *domain.Plan, handle gol
 	for _, file := range permit.Files {
 		permit.Files = append(permit.Files, filepath.Join(plan.Dir, filepath.Base(file)))
 	}
+	permit.Names = []string{plan.Name}
 	stays := false
 	for _, disk := range plan.Disks {
 		permit.Files, permit.Secrets = append(permit.Files, disk.Path), append(permit.Secrets, disk.Secret)

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // Each container has its own range of the host's ids, because the kernel counts keys and pipe buffers by
@@ -33,7 +34,7 @@ var reservingIDs sync.Mutex
 
 // rootID returns the host's id of root in the folder's container.
 func (f folder) rootID() (int, error) {
-	text, err := os.ReadFile(f.file(rootIDFile))
+	text, err := plainfile.Read(f.file(rootIDFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return sharedRootID, nil
 	}

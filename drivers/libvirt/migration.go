@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // This file has the checks of a live migration. migration_source.go sends the guest, and
@@ -221,7 +221,7 @@ func (d *destination) volume(id string) *driver.Volume {
 }
 
 func hasContent(path, content string) bool {
-	raw, err := os.ReadFile(path)
+	raw, err := plainfile.Read(path)
 	return err == nil && string(raw) == content
 }
 

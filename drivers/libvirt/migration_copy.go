@@ -68,25 +68,24 @@ func (h *host) arrivalXML(g *guest, k *handshake, spec *driver.InstanceSpec) (te
 	return g.folder.movePaths(text, &k.Dest), copied, nil
 }
 
-// distrust matches the errors for a QEMU that does not trust the destination: its own, and that of the QEMU there.
+// distrust matches the error if QEMU does not trust the destination. The first text is from the source's QEMU. libvirt
+// may return the second instead, which is from the destination's.
 var distrust = regexp.MustCompile(`hasn't got a known issuer|from TLS channel`)
 
 // performTrusting repeats perform, for up to call_timeout, while QEMU does not trust the destination. All QEMUs read
 // one file of CAs, from which the agent leaves other hosts out while it starts the QEMU of an arriving guest.
 func (h *host) performTrusting(t *transfer, g *guest, k *handshake, spec *driver.InstanceSpec) error {
+	err := h.perform(g, k, spec)
 	deadline := time.Now().Add(time.Duration(h.cfg.CallTimeout))
 	backoff := wait.Backoff{Min: time.Second, Max: 4 * time.Second}
-	for {
-		err := h.perform(g, k, spec)
-		p := t.progress.Load()
-		begun := p.MemoryRemaining < p.MemoryTotal || p.DiskRemaining < p.DiskTotal
-		if err == nil || begun || !distrust.MatchString(err.Error()) || time.Now().After(deadline) {
-			return err
-		}
+	for err != nil && distrust.MatchString(err.Error()) && !t.copying.Load() && time.Now().Before(deadline) {
+		h.log.Info("QEMU does not trust the destination, retrying", "instance_id", g.id, "to", k.Dest.Host)
 		if !wait.Sleep(h.ctx, backoff.Next()) || t.abort.Load() {
-			return err
+			break
 		}
+		err = h.perform(g, k, spec)
 	}
+	return err
 }
 
 // perform returns when libvirtd has moved the guest or has given up.

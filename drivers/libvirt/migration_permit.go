@@ -8,8 +8,6 @@ import (
 	"net"
 	"path/filepath"
 
-	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -39,6 +37,7 @@ func (h *host) permit(spec *driver.InstanceSpec, platform *domain.Host) *gate.Pe
 	id := spec.InstanceID
 	f := newFolder(h.cfg.InstancesDir, id)
 	p := &gate.Permit{Emulators: []string{platform.Emulator}, Secrets: domain.SecretUUIDs(spec)}
+	p.Names = []string{spec.HypervisorName, domainName(id)}
 	p.ReadOnly = []string{f.file(isoFile)} // a link into the cache of images
 	if other := platform.AArch64; other != nil {
 		p.Emulators = append(p.Emulators, other.Emulator)
@@ -109,19 +108,6 @@ func (c *Config) Permit(instanceID string) (*gate.Permit, error) {
 	}
 	p := &gate.Permit{}
 	return p, json.Unmarshal(data, p)
-}
-
-// DomainNamed is gate.Gate.DomainNamed for the driver with this configuration.
-func (c *Config) DomainNamed(ctx context.Context, name string) (string, error) {
-	own := newLink(c)
-	defer own.close()
-	return call(ctx, own, "look for a domain", func(s *session) (string, error) {
-		found, err := s.DomainLookupByName(name)
-		if golibvirt.IsNotFound(err) {
-			return "", nil
-		}
-		return uuid.UUID(found.UUID).String(), err
-	})
 }
 
 // Dial connects to the libvirtd of the driver with this configuration.

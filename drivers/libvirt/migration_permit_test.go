@@ -30,7 +30,6 @@ func (h *testHost) openGate(settings map[string]any) {
 	h.settings["live_migration_with_native_tls"] = true
 	c := &Config{InstancesDir: cmp.Or(settings["instances_dir"], h.settings["instances_dir"]).(string),
 		StateDir: h.settings["state_dir"].(string), Socket: h.bed.socket}
-	c.setDefaults()
 	go func() {
 		for {
 			source, err := l.Accept()
@@ -50,7 +49,6 @@ func (h *testHost) relay(source net.Conn, c *Config) {
 	}
 	defer libvirtd.Close()
 	(&gate.Gate{Source: source, Libvirtd: libvirtd, Permits: c.Permit, Log: hclog.NewNullLogger(),
-		DomainNamed: func(name string) (string, error) { return c.DomainNamed(h.t.Context(), name) },
 		TrustingSource: func(start func()) error {
 			h.arrivals.Add(1)
 			start()
@@ -87,21 +85,20 @@ func TestMigrationWaitsUntilQEMUTrustsTheDestination(t *testing.T) {
 				break
 			}
 		}
+		require.Greater(t, m.to.arrivals.Load(), int32(1))
 		must(t, atomicfile.Write(file(source), both, 0o644))
 		require.Empty(t, result(progress))
 		m.requireArrived()
 	}
-}
 
-func TestDomainIsFoundByItsName(t *testing.T) {
-	t.Parallel()
-	h := realBed(t).host(t, nil)
-	spec := h.marked()
-	for name, want := range map[string]string{h.guest(spec).domain.Name: spec.InstanceID, "no such domain": ""} {
-		id, err := h.host.cfg.DomainNamed(t.Context(), name)
-		must(t, err)
-		require.Equal(t, want, id)
-	}
+	must(t, atomicfile.Write(file(source), own, 0o644))
+	m := &move{t: t, from: source.host(t, map[string]any{"call_timeout": "24h"}), to: dest.host(t, nil)}
+	m.spec = m.from.marked()
+	progress := m.prepare().begin()
+	require.Eventually(t, func() bool { return m.to.arrivals.Load() > 1 }, bootTime, transferPoll)
+	must(t, m.from.AbortMigration(t.Context(), &m.req.InstanceRef))
+	require.NotEmpty(t, result(progress))
+	m.requireStayed()
 }
 
 func TestArrivingGuestKeepsToItsPermit(t *testing.T) {

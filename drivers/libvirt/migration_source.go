@@ -24,6 +24,7 @@ const unlimitedMiB = 1 << 30
 type transfer struct {
 	progress     atomic.Pointer[driver.MigrateProgress]
 	abort, force atomic.Bool
+	copying      atomic.Bool // the destination has got data
 	done         chan struct{}
 	err          error // set before done is closed
 }
@@ -255,6 +256,9 @@ func (h *host) drive(t *transfer, g *guest, k *handshake, spec *driver.InstanceS
 		}
 		if !j.migrates() {
 			continue
+		}
+		if j.stats["data_processed"] > 0 {
+			t.copying.Store(true)
 		}
 		if stall.observe(j.stats["data_processed"], time.Now()) {
 			t.abort.Store(true)

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // A disk in Ceph is the image INSTANCE_ROLE_NUMBER. The file ROLE.rbd in the instance's folder has the
@@ -63,10 +63,7 @@ func numberFile(dir string, role domain.Role) string { return folder(dir).file(s
 
 // readNumber returns the number of a disk from a folder or an export, or 0.
 func readNumber(dir string, role domain.Role) int {
-	if !isFile(numberFile(dir, role)) {
-		return 0
-	}
-	text, _ := os.ReadFile(numberFile(dir, role))
+	text, _ := plainfile.Read(numberFile(dir, role))
 	n, _ := strconv.Atoi(string(text))
 	return max(n, 0)
 }

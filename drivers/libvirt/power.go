@@ -89,6 +89,9 @@ func (h *host) powerOn(ctx context.Context, g *guest) error {
 		// It was started by a call that went on after its caller had left.
 		return fileError(describe("start", g.id), g.folder.noteStart())
 	}
+	if err := g.folder.checkEntries(); err != nil {
+		return fileError(describe("start", g.id), err)
+	}
 	if h.cfg.containers() {
 		return h.startContainer(ctx, g)
 	}

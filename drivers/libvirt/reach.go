@@ -83,9 +83,6 @@ func (h *host) admitDisks(ctx context.Context, g *guest) error {
 	if err := h.checkReach(owner); err != nil {
 		return err
 	}
-	if err := g.folder.checkEntries(); err != nil {
-		return fileError(describe("start", g.id), err)
-	}
 	if err := g.folder.label(h.selinux); err != nil { // the module may be newer than the folder
 		return fileError(describe("start", g.id), err)
 	}

@@ -191,6 +191,9 @@ func clone(ctx context.Context, from, to string) error {
 
 // restoreDisks brings back what keepDisks has kept, if its directory exists.
 func (h *host) restoreDisks(ctx context.Context, g *guest, kept string) error {
+	if err := g.folder.checkEntries(); err != nil {
+		return err
+	}
 	entries, err := os.ReadDir(kept)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

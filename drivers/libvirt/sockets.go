@@ -50,15 +50,21 @@ func takeSocket(path, private string) error {
 	if err := errors.Join(os.Chown(unchecked, os.Getuid(), os.Getgid()), os.Chmod(unchecked, 0o600)); err != nil {
 		return err
 	}
+	// plain rename: a socket does not outlast a loss of power
 	return os.Rename(unchecked, private)
 }
 
-// removePrivateSockets removes the second names of the consoles' sockets.
-func (f folder) removePrivateSockets() (err error) {
-	for _, name := range domain.Sockets() {
-		err = errors.Join(err, removeFiles(f.privateSocket(name)))
+// removePrivateSockets removes the second names of the folder's sockets, and what a killed takeSocket has left.
+func (f folder) removePrivateSockets() error {
+	dir := filepath.Dir(f.path())
+	entries, _ := os.ReadDir(dir) // a missing directory has none
+	var paths []string
+	for _, entry := range entries {
+		if entry.Type() == fs.ModeSocket && strings.Contains(entry.Name(), "-"+filepath.Base(f.path())) {
+			paths = append(paths, filepath.Join(dir, entry.Name()))
+		}
 	}
-	return err
+	return removeFiles(paths...)
 }
 
 // movePaths replaces the paths of a folder's files and sockets in a domain's XML by those on the destination.

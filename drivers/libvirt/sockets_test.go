@@ -82,11 +82,9 @@ func TestLinksInAFolderAreNotFollowed(t *testing.T) {
 	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
 
 	plant(secret, f.consoleLog())
-	plant(secret+".new", f.borrowing())
 	_, err := h.ConsoleOutput(t.Context(), &driver.ConsoleOutputRequest{InstanceID: id})
-	require.ErrorContains(t, err, "escapes")
-	require.ErrorContains(t, boundLog(f.consoleLog(), collapseUnit), "escapes")
-	require.ErrorContains(t, f.touch(f.borrowing()), "escapes")
+	require.ErrorContains(t, err, "symbolic links")
+	require.ErrorContains(t, boundLog(f.consoleLog(), collapseUnit), "symbolic links")
 
 	if os.Geteuid() == 0 { // any other agent has the rights of QEMU
 		request := &driver.ConsoleEndpointRequest{InstanceID: id, Kind: driver.ConsoleVNC}
@@ -104,6 +102,12 @@ func TestLinksInAFolderAreNotFollowed(t *testing.T) {
 
 	h.stop(spec)
 	require.ErrorContains(t, h.Start(t.Context(), &next(spec).InstanceRef), "is a symbolic link")
+	must(t, removeFiles(f.consoleLog(), f.vncSocket()))
+	revert := next(spec)
+	kept := keptBy(f, revert.OperationID)
+	must(t, os.Mkdir(filepath.Dir(kept), 0o700))
+	plant(filepath.Dir(secret), kept)
+	require.ErrorContains(t, h.RevertResize(t.Context(), revert), "is a symbolic link")
 	require.True(t, hasContent(secret, content))
 	must(t, h.Destroy(t.Context(), &driver.DestroyRequest{InstanceRef: next(spec).InstanceRef, DestroyDisks: true}))
 	require.Empty(t, h.files())

@@ -17,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/aio"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // borrowingVersions are the major versions of libvirt and QEMU on which TestLentVolumes passes. The nodes change
@@ -251,7 +252,7 @@ func (c *pathChange) pause(ctx context.Context) error {
 		return nil
 	}
 	// plain write: the pause does not outlast a loss of power
-	if err := g.folder.touch(g.folder.borrowing()); err != nil {
+	if err := plainfile.Touch(g.folder.borrowing()); err != nil {
 		return fileError(what, err)
 	}
 	err := do(ctx, c.host.slow, what, func(s *session) error { return s.DomainSuspend(g.domain) })

@@ -5,32 +5,23 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
-	"os"
-	"path/filepath"
+
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // Tail returns the last lines of a console log, all that is kept when lines is 0 or less.
 // What was rotated away to the file with the suffix .0 comes first. A log that does not exist yet is
-// empty. A symbolic link out of the log's directory is an error, because the guest's process may have made it.
+// empty. Both must be regular files.
 func Tail(path string, lines int) ([]byte, error) {
 	var text []byte
 	for _, part := range []string{path + ".0", path} {
-		raw, err := read(part)
+		raw, err := plainfile.Read(part)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		text = append(text, raw...)
 	}
 	return LastLines(text, lines), nil
-}
-
-func read(path string) ([]byte, error) {
-	dir, err := os.OpenRoot(filepath.Dir(path))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = dir.Close() }()
-	return dir.ReadFile(filepath.Base(path))
 }
 
 // LastLines returns the end of text that holds the given number of lines; an unfinished line counts

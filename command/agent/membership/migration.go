@@ -31,7 +31,6 @@ type Migration struct {
 type Libvirt interface {
 	Dial(ctx context.Context) (net.Conn, error)
 	Permit(instanceID string) (*gate.Permit, error)
-	DomainNamed(ctx context.Context, name string) (string, error)
 }
 
 // migrationPeriods is the number of periods of Member.Run between two updates. Another host stays trusted that long

@@ -96,7 +96,7 @@ func (c *Migration) forward(ctx context.Context, peer *tls.Conn) {
 		return
 	}
 	go func() {
-		c.gateFor(closed, peer, host, libvirtd).Relay()
+		c.gateFor(peer, host, libvirtd).Relay()
 		end()
 	}()
 	issuer := peer.ConnectionState().VerifiedChains[0][1]
@@ -111,7 +111,7 @@ func (c *Migration) forward(ctx context.Context, peer *tls.Conn) {
 }
 
 // gateFor returns the gate of a connection, which passes only the guests that the servers expect from the peer.
-func (c *Migration) gateFor(ctx context.Context, peer *tls.Conn, host Libvirt, libvirtd net.Conn) *gate.Gate {
+func (c *Migration) gateFor(peer *tls.Conn, host Libvirt, libvirtd net.Conn) *gate.Gate {
 	source := structs.HostID(peer.ConnectionState().PeerCertificates[0].Subject.CommonName)
 	return &gate.Gate{Source: peer, Libvirtd: libvirtd, Log: c.Member.cfg.Logger.With("from", peer.RemoteAddr()),
 		Permits: func(id string) (*gate.Permit, error) {
@@ -120,7 +120,6 @@ func (c *Migration) gateFor(ctx context.Context, peer *tls.Conn, host Libvirt, l
 			}
 			return host.Permit(id)
 		},
-		DomainNamed:    func(name string) (string, error) { return host.DomainNamed(ctx, name) },
 		TrustingSource: func(start func()) error { return c.trust.whileOnly(c.Dir, source, start) },
 	}
 }

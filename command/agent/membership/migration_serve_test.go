@@ -26,10 +26,9 @@ func (l pipedLibvirt) Dial(context.Context) (net.Conn, error) {
 	return near, far.SetDeadline(time.Now().Add(time.Minute))
 }
 
-func (pipedLibvirt) Permit(string) (*gate.Permit, error) { return &gate.Permit{}, nil }
-
-// DomainNamed takes each name for that of the instance with this id.
-func (pipedLibvirt) DomainNamed(_ context.Context, name string) (string, error) { return name, nil }
+func (pipedLibvirt) Permit(id string) (*gate.Permit, error) {
+	return &gate.Permit{Names: []string{id}}, nil
+}
 
 // arrivals has the host "own", which accepts migrations, and the host "other".
 type arrivals struct {
@@ -86,12 +85,13 @@ func (a *arrivals) connect(end int) (net.Conn, error) {
 	return conn, err
 }
 
-// message returns a message of libvirt's protocol with numbers, and texts that need no padding.
+// message returns a message of libvirt's protocol with numbers and texts.
 func message(procedure uint32, args ...any) []byte {
 	var body []byte
 	for _, arg := range args {
 		if text, ok := arg.(string); ok {
 			body = append(binary.BigEndian.AppendUint32(body, uint32(len(text))), text...)
+			body = append(body, make([]byte, -len(text)&3)...)
 		} else {
 			body = binary.BigEndian.AppendUint32(body, uint32(arg.(int)))
 		}
@@ -126,18 +126,20 @@ func TestSourceReachesOnlyItsOwnGuests(t *testing.T) {
 	require.NoError(t, err)
 	libvirt := <-a.reached
 	const prepare, finish, typeString = 303, 306, 7
-	phase := func(procedure uint32, name string) []byte {
-		return message(procedure, 1, "destination_name", typeString, name, "", 0)
+	begin := func(id string) []byte {
+		return message(prepare, 1, "destination_xml", typeString, "<domain type='kvm'><uuid>"+id+"</uuid></domain>", "")
 	}
-	for _, procedure := range []uint32{prepare, finish} {
-		require.Contains(t, exchange(t, conn, conn, phase(procedure, "your")), `the instance "your" from host other`)
-	}
+	end := func(name string) []byte { return message(finish, 1, "destination_name", typeString, name, "") }
+	require.Contains(t, exchange(t, conn, conn, begin("your")), `the instance "your" from host other`)
+	require.Contains(t, exchange(t, conn, conn, end("your")), `the instance "your" from host other`)
 
-	require.Equal(t, string(phase(prepare, "mine")), exchange(t, conn, libvirt, phase(prepare, "mine")))
+	require.Equal(t, string(begin("mine")), exchange(t, conn, libvirt, begin("mine")))
 	a.certify("own", peers...) // an update while QEMU starts
 	require.Equal(t, []string{"migration qemu 2 other"}, trusted())
 	exchange(t, libvirt, conn, message(prepare))
 	require.Eventually(t, func() bool { return len(trusted()) == len(peers) }, time.Minute, 10*time.Millisecond)
+	require.Contains(t, exchange(t, conn, conn, end("your")), "is not that of instance mine")
+	require.Equal(t, string(end("mine")), exchange(t, conn, libvirt, end("mine")))
 	a.certify("own") // waits for the last write
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // viewerTimeout is how long the viewer of a console may hold up the container's output.
@@ -89,7 +90,7 @@ func (a *Attachment) serveConsole(terminal, dir string) error {
 		return err
 	}
 	a.hold(tty)
-	log, err := os.OpenFile(filepath.Join(dir, domain.ConsoleLog), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	log, err := plainfile.Open(filepath.Join(dir, domain.ConsoleLog), os.O_CREATE|os.O_WRONLY|os.O_APPEND)
 	if err != nil {
 		return err
 	}

@@ -77,10 +77,10 @@ var harmless = []string{
 func (g *Gate) checkParameter(p parameter) error {
 	switch {
 	case p.name == golibvirt.MigrateParamDestXML, p.name == golibvirt.MigrateParamPersistXML:
-		return g.Permits.Check(p.text)
+		return Permits(g.noteGuest).Check(p.text)
 	case p.name == golibvirt.MigrateParamURI && strings.HasPrefix(p.text, "tcp:"): // other kinds name a file
 		return nil
-	case p.name == golibvirt.MigrateParamDestName && isName(p.text):
+	case p.name == golibvirt.MigrateParamDestName:
 		return g.checkName(p.text)
 	case slices.Contains(harmless, p.name):
 		return nil
@@ -88,11 +88,16 @@ func (g *Gate) checkParameter(p parameter) error {
 	return fmt.Errorf("the parameter %.100q with the value %.100q is not allowed", p.name, p.text)
 }
 
-// checkName refuses the name of another's guest. The last phase finds the guest that it starts or ends by its name.
+func (g *Gate) noteGuest(instanceID string) (*Permit, error) {
+	g.guest = instanceID
+	return g.Permits(instanceID)
+}
+
+// checkName allows only the name of the source's guest. The last phase looks a guest up by it, and starts or ends it.
 func (g *Gate) checkName(name string) error {
-	id, err := g.DomainNamed(name)
-	if err == nil && id != "" {
-		_, err = g.Permits(id)
+	permit, err := g.Permits(g.guest)
+	if err == nil && !slices.Contains(permit.Names, name) {
+		return fmt.Errorf("the destination_name %.100q is not that of instance %s", name, g.guest)
 	}
 	return err
 }

@@ -18,13 +18,13 @@ type Gate struct {
 	Source, Libvirtd io.ReadWriter
 	// Permits has only the guests that this source may send.
 	Permits Permits
-	// DomainNamed returns the UUID of the domain with a name, or "" if there is none.
-	DomainNamed func(name string) (string, error)
 	// TrustingSource calls start, unless it fails. A QEMU that starts meanwhile accepts no other host than the source.
+	// If the connection ends before QEMU has started, so does start: libvirtd ends that QEMU.
 	TrustingSource func(start func()) error
 	Log            hclog.Logger
 
-	prepared bool // the source has asked for a QEMU
+	guest    string // the instance of the source's last definition
+	prepared bool   // the source has asked for a QEMU
 }
 
 // Relay passes the source's calls and libvirtd's answers until one side ends. After a read deadline of Source it still

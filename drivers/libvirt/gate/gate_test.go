@@ -37,7 +37,8 @@ func permits(id string) (*Permit, error) {
 	}
 	return &Permit{Emulators: []string{"/usr/bin/qemu"}, Files: []string{"/i/disk", "/i/nvram", "/i/serial", "/i/log"},
 		Reached: []string{"/run/v.nbd", "/run/switch"}, Taps: []string{"tap1"}, ReadOnly: []string{"/i/iso"},
-		Secrets: []string{"s"}, Remote: []Remote{{Protocol: "nbd", Name: "a/b", Hosts: []string{""}},
+		Names: []string{"n"}, Secrets: []string{"s"},
+		Remote: []Remote{{Protocol: "nbd", Name: "a/b", Hosts: []string{""}},
 			{Protocol: "rbd", Name: "pool/u_", Prefix: true}}}, nil
 }
 
@@ -76,6 +77,7 @@ func TestDefinitions(t *testing.T) {
 		{"relabel='no'", "relabel='yes'", "source@file"},
 		{"/i/log", "/i/iso", "log@file"},
 		{"<name>", "<name>../", "domain/name"},
+		{"<name>n", "<name>theirs", "domain/name"},
 		{"a/b", "a/bc", "not the guest's"},
 		{"pool/u_", "pool/v_", "not the guest's"},
 		{"<auth>", "<host name='other'/><auth>", "not the guest's"},
@@ -135,9 +137,7 @@ func phase(procedure int, name, value, cookie string) []byte {
 }
 
 func newGate(source, libvirtd io.ReadWriter) *Gate {
-	domains := map[string]string{"n": "u", "theirs": "other"}
-	return &Gate{Source: source, Libvirtd: libvirtd, Permits: permits, Log: hclog.NewNullLogger(),
-		DomainNamed: func(name string) (string, error) { return domains[name], nil }}
+	return &Gate{Source: source, Libvirtd: libvirtd, Permits: permits, Log: hclog.NewNullLogger(), guest: "u"}
 }
 
 // relay returns what becomes of calls. The one that starts QEMU passes last.
@@ -173,8 +173,7 @@ func TestCalls(t *testing.T) {
 		{phase(procMigratePrepare, "destination_xml", guest, ""), ""},
 		{phase(procMigrateFinish, "migrate_uri", "tcp:host", cookie(guest)), ""},
 		{phase(procMigrateFinish, "destination_name", "n", ""), ""},
-		{phase(procMigrateFinish, "destination_name", "gone", ""), ""},
-		{phase(procMigrateFinish, "destination_name", "theirs", ""), "unexpected"},
+		{phase(procMigrateFinish, "destination_name", "theirs", ""), "not that of instance u"},
 		{call(programQEMU, procOpen), "program 0x20008087"},
 		{call(programRemote, procDefine, guest), "procedure 11"},
 		{call(programRemote, procOpen, 1, "qemu+ext:///system?command=x", 0), "URI"},

@@ -15,6 +15,7 @@ type Permits func(instanceID string) (*Permit, error)
 
 // Permit has what the definition of an arriving guest may name on this host. Nothing in it may come from the source.
 type Permit struct {
+	Names     []string `json:"names"` // of the domain; libvirtd makes paths out of it
 	Emulators []string `json:"emulators"`
 	// Files are the guest's own files, devices and sockets. libvirtd may create them, and give them to QEMU's user.
 	Files []string `json:"files"`
@@ -185,7 +186,7 @@ func (p *Permit) allowsText(name, text string) bool {
 	}
 	switch name {
 	case "name":
-		return isName(text)
+		return slices.Contains(p.Names, text)
 	case "emulator":
 		return slices.Contains(p.Emulators, text)
 	case "kernel", "initrd", "nvram":
@@ -195,9 +196,6 @@ func (p *Permit) allowsText(name, text string) bool {
 	}
 	return true
 }
-
-// isName reports whether libvirtd can make the names of a domain's files out of a text.
-func isName(text string) bool { return !strings.Contains(text, "/") }
 
 // keepsOwner reports whether libvirtd leaves the owner of a source alone, and lets QEMU only read it.
 func keepsOwner(source *element) bool {

@@ -49,7 +49,8 @@ type Cmd struct {
 	// Grace is the time between SIGTERM and SIGKILL when the context of Run ends. Default: SIGKILL at once.
 	Grace time.Duration
 
-	trusted bool // the program keeps the agent's user
+	trusted bool            // the program keeps the agent's user
+	files   map[string]bool // of MayRead and MayWrite, by path: whether it is writable
 	outputs []*os.File
 	servers sync.WaitGroup
 }

@@ -111,6 +111,7 @@ func (c *Cmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	path := c.Path
 	shell := []string{"sh", "-c", fmt.Sprintf(limits, c.MemoryMiB<<10, c.pass(program)), "sh", c.Path}
 	c.Path, c.Args, c.Dir = "/bin/sh", append(shell, c.Args[1:]...), "/"
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
@@ -119,6 +120,12 @@ func (c *Cmd) run(ctx context.Context) error {
 		c.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(id), Gid: uint32(id), Groups: c.Groups}
 	}
 	return onOwnThread(func() error {
+		if c.files != nil && CanLimitFiles() {
+			runtime.LockOSThread() // a second time, so that the thread ends with its limits
+			if err := c.limitThread(path); err != nil {
+				return err
+			}
+		}
 		if err := c.Start(); err != nil {
 			return err
 		}

@@ -117,3 +117,28 @@ func TestProgramInPrivateFolder(t *testing.T) {
 		assert.Equal(t, "hello\n", out.String(), name)
 	}
 }
+
+func TestProgramKeepsToItsFiles(t *testing.T) {
+	t.Parallel()
+	if !CanLimitFiles() {
+		testtool.Missing(t, "the kernel lacks Landlock")
+	}
+	dir := t.TempDir()
+	path := func(name string) string { return filepath.Join(dir, name) }
+	for _, name := range []string{"top", "base", "source", "other"} {
+		require.NoError(t, os.WriteFile(path(name), nil, 0o600))
+	}
+	c := Trusted("sh", "-c", `cd "$0"; for f in base other source top; do cat $f && echo reads $f
+		true >>$f && echo writes $f; done; true`, dir)
+	c.MayWrite(Node{"file": Node{"filename": path("top")}, "backing": Node{"file": Node{"filename": path("base")}}})
+	c.MayRead(Node{"filename": path("source")})
+	var out bytes.Buffer
+	c.Stdout = &out
+	require.NoError(t, c.Run(t.Context()))
+	require.NoError(t, c.Close())
+	require.Equal(t, "reads base\nreads source\nreads top\nwrites top\n", out.String())
+
+	c = Trusted("cat", path("other"))
+	require.NoError(t, c.Run(t.Context()), "the limits of one program have stayed for another")
+	require.NoError(t, c.Close())
+}

@@ -46,9 +46,23 @@ func ExportPart(ctx context.Context, path, format string, offset, size int64, us
 // agent's rights. args are for qemu-nbd, and input is its standard input. Its client must flush the disk.
 func Share(ctx context.Context, input []byte, args []string, use func(socket string) error) error {
 	return serve(ctx, func(c *Cmd) error {
-		c.trusted, c.Stdin, c.Args = true, bytes.NewReader(input), append(c.Args, args...)
+		c.trust(input, args)
 		return nil
 	}, use)
+}
+
+// ShareNode is Share for a writable node, to whose files the server is limited. args come before the node's name.
+func ShareNode(ctx context.Context, input []byte, args []string, n Node, use func(socket string) error) error {
+	return serve(ctx, func(c *Cmd) error {
+		c.trust(input, args)
+		c.Args = append(c.Args, Name(n))
+		c.MayWrite(n)
+		return nil
+	}, use)
+}
+
+func (c *Cmd) trust(input []byte, args []string) {
+	c.trusted, c.Stdin, c.Args = true, bytes.NewReader(input), append(c.Args, args...)
 }
 
 // serve runs qemu-nbd during use. The socket listens before the program starts, as with systemd.

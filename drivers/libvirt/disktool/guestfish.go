@@ -41,8 +41,8 @@ func (g Guestfish) Edit(ctx context.Context, d *domain.Disk, edit func(*GuestFil
 	if err != nil {
 		return err
 	}
-	return g.QemuImg.withChain(ctx, d, func(name string) error {
-		return confine.Share(ctx, d.Key, append(key, name), func(socket string) error {
+	return g.QemuImg.withNode(ctx, d, func(n confine.Node) error {
+		return confine.ShareNode(ctx, d.Key, key, n, func(socket string) error {
 			return g.session(ctx, socket, edit)
 		})
 	})

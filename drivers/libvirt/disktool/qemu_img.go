@@ -18,6 +18,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/plainfile"
 )
 
 // QemuImg is the path of the program that makes and converts disks.
@@ -92,9 +93,12 @@ func (q QemuImg) Create(ctx context.Context, d *domain.Disk, size int64, base *d
 	if d.Secret != "" { // the key is random, so its derivation may be short
 		args = append(args, "-o", "encrypt.format=luks,encrypt.iter-time=10,encrypt.key-secret="+secretID)
 	}
+	if err := plainfile.Touch(d.Path); err != nil {
+		return err
+	}
 	// QEMU times the derivation, and gives up if the kernel has accounted no CPU time to it yet.
 	for range 10 {
-		err = q.run(ctx, d, append(args, "--", d.Path, fmt.Sprint(size)))
+		err = q.run(ctx, d, nil, fileNode(d.Path), append(args, "--", d.Path, fmt.Sprint(size)))
 		if err == nil || !strings.Contains(err.Error(), "accurate CPU usage") {
 			break
 		}
@@ -105,13 +109,18 @@ func (q QemuImg) Create(ctx context.Context, d *domain.Disk, size int64, base *d
 // secretID is the name under which qemu-img knows the key of a disk.
 const secretID = "key"
 
-// run executes a command. It passes the key of a disk through a pipe, so that no file has it.
-func (q QemuImg) run(ctx context.Context, d *domain.Disk, args []string) error {
+// run executes a command that reads one node, if any, and writes another. It passes the key of a disk through a
+// pipe, so that no file has it.
+func (q QemuImg) run(ctx context.Context, d *domain.Disk, from, to confine.Node, args []string) error {
 	key, err := keyArguments(d)
-	if err == nil {
-		_, err = runWith(ctx, d.Key, string(q), slices.Insert(slices.Clone(args), 1, key...)...)
+	if err != nil {
+		return err
 	}
-	return err
+	p := newProgram(string(q), slices.Insert(slices.Clone(args), 1, key...)...)
+	p.Stdin = bytes.NewReader(d.Key)
+	p.MayRead(from)
+	p.MayWrite(to)
+	return p.run(ctx)
 }
 
 // keyArguments make a program read the key of a disk, if it has one, from its standard input.
@@ -132,12 +141,15 @@ func unknownKey(d *domain.Disk) error {
 // CopyTo writes the content of a disk to a new file that needs no other. The copy of an encrypted disk
 // is a qcow2 file with the same key.
 func (q QemuImg) CopyTo(ctx context.Context, from *domain.Disk, path, format string) error {
-	if from.Secret == "" {
-		return q.withChain(ctx, from, func(name string) error {
-			return q.run(ctx, from, []string{"convert", "-q", "-O", format, "--", name, path})
-		})
+	if from.Secret != "" {
+		return q.CopyWithKey(ctx, from, path, from.Key)
 	}
-	return q.CopyWithKey(ctx, from, path, from.Key)
+	return q.withNode(ctx, from, func(n confine.Node) error {
+		if err := plainfile.Touch(path); err != nil {
+			return err
+		}
+		return q.run(ctx, from, n, fileNode(path), []string{"convert", "-q", "-O", format, "--", confine.Name(n), path})
+	})
 }
 
 // CopyWithKey writes the content of a disk to a new qcow2 file that is encrypted with key.
@@ -163,17 +175,17 @@ func (q QemuImg) CopyInto(ctx context.Context, from, to *domain.Disk) error {
 	if from.Secret != "" {
 		return q.copyEncrypted(ctx, from, to, args)
 	}
-	write := func(name string) error { return q.run(ctx, to, append(args, "--", name, ChainOf(to))) }
+	write := func(n confine.Node) error {
+		return q.run(ctx, to, n, nodeOf(to), append(args, "--", confine.Name(n), ChainOf(to)))
+	}
 	if from.Format == "raw" || from.Base != nil {
-		return q.withChain(ctx, from, write)
+		return q.withNode(ctx, from, write)
 	}
 	// It may be a user's image.
 	if err := checkDataFile(from); err != nil {
 		return err
 	}
-	return confine.Export(ctx, from.Path, from.Format, func(content confine.Node) error {
-		return write(confine.Name(content))
-	})
+	return confine.Export(ctx, from.Path, from.Format, write)
 }
 
 // copyEncrypted runs a conversion that gets the key of each disk through a pipe of its own.
@@ -189,6 +201,7 @@ func (q QemuImg) copyEncrypted(ctx context.Context, from, to *domain.Disk, args 
 	return p.open(ctx, q, Source{Disk: from}, func(source confine.Node) error {
 		target := nodeOf(to)
 		p.complete(target, to.Key)
+		p.MayWrite(target)
 		p.Args = append(p.Args, "--", confine.Name(source), confine.Name(target))
 		return p.run(ctx)
 	})
@@ -211,16 +224,11 @@ func (q QemuImg) runOn(ctx context.Context, d *domain.Disk, command []string, ar
 	}
 	top := *d
 	top.Base = nil
-	return q.run(ctx, d, slices.Concat(command, []string{"--", ChainOf(&top)}, args))
+	return q.run(ctx, d, nil, nodeOf(&top), slices.Concat(command, []string{"--", ChainOf(&top)}, args))
 }
 
-// withChain calls use with a name like that of ChainOf. The base is a user's image, so only a confined
+// withNode calls use with the node of a disk and its base. The base is a user's image, so only a confined
 // program parses it.
-func (q QemuImg) withChain(ctx context.Context, d *domain.Disk, use func(name string) error) error {
-	return q.withNode(ctx, d, func(n confine.Node) error { return use(confine.Name(n)) })
-}
-
-// withNode is withChain for a node.
 func (q QemuImg) withNode(ctx context.Context, d *domain.Disk, use func(confine.Node) error) error {
 	if err := checkDataFile(d); err != nil {
 		return err
@@ -250,8 +258,8 @@ func (q QemuImg) withNode(ctx context.Context, d *domain.Disk, use func(confine.
 	})
 }
 
-// checkDataFile refuses a disk that keeps its data in another file: QEMU can write the header, and
-// qemu-img would open that file with the driver's rights.
+// checkDataFile refuses a disk that keeps its data in another file: QEMU can write the header. Without
+// confine.CanLimitFiles, qemu-img would open that file with the driver's rights.
 func checkDataFile(d *domain.Disk) error {
 	if d.Format == "qcow2" {
 		if external, err := hasDataFile(d.Path); err != nil || external {
@@ -280,11 +288,13 @@ func hasDataFile(path string) (bool, error) {
 // that a header names.
 func ChainOf(d *domain.Disk) string { return confine.Name(nodeOf(d)) }
 
+func fileNode(path string) confine.Node { return confine.Node{"filename": path} }
+
 func nodeOf(d *domain.Disk) confine.Node {
 	if d == nil {
 		return nil
 	}
-	n := confine.Node{"driver": d.Format, "file": confine.Node{"filename": d.Path}}
+	n := confine.Node{"driver": d.Format, "file": fileNode(d.Path)}
 	if p := d.Pool; p != nil {
 		n["file"] = confine.Node{"driver": "rbd", "pool": p.Name, "image": d.Image(), "conf": p.ConfigFile,
 			"user": p.User, "key-secret": secretID}

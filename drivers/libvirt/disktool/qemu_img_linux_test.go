@@ -10,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 )
 
 // TestCopiesOfAnImage copies an image that only its owner can read, by itself and below an overlay.
@@ -49,4 +50,37 @@ func TestCopiesOfAnImage(t *testing.T) {
 	base, err := BackingFile(overlay.Path)
 	require.NoError(t, err)
 	require.Equal(t, image.Path, base)
+}
+
+// The header changes after checkDataFile has read it, as another host or a QEMU can do.
+func TestProgramsOpenNoFileThatAHeaderNames(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img", "qemu-nbd", "qemu-storage-daemon")
+	if !confine.CanLimitFiles() {
+		testtool.Missing(t, "the kernel lacks Landlock")
+	}
+	q, ctx, dir := QemuImg("qemu-img"), t.Context(), t.TempDir()
+	disk := &domain.Disk{Path: filepath.Join(dir, "disk"), Format: "qcow2"}
+	source := &domain.Disk{Path: filepath.Join(dir, "source"), Format: "raw"}
+	forged, private := filepath.Join(dir, "forged"), filepath.Join(dir, "private")
+	_, err := Run(ctx, "qemu-img", "create", "-f", "qcow2", "-o", "data_file_raw=on,data_file="+private, forged, "1M")
+	require.NoError(t, err)
+	header, err := os.ReadFile(forged)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(source.Path, bytes.Repeat([]byte{1}, 1<<20), 0o600))
+	forge := func() { require.NoError(t, os.WriteFile(disk.Path, header, 0o600)) }
+	denied := private + "': Permission denied"
+
+	require.NoError(t, q.Create(ctx, disk, 1<<20, nil))
+	p := newProgram(string(q), "map")
+	require.ErrorContains(t, p.open(ctx, q, Source{Disk: disk}, func(n confine.Node) error {
+		forge()
+		p.Args = append(p.Args, confine.Name(n))
+		return p.run(ctx)
+	}), denied)
+	require.ErrorContains(t, q.CopyInto(ctx, source, disk), denied)
+	require.ErrorContains(t, confine.ShareNode(ctx, nil, nil, nodeOf(disk), func(socket string) error {
+		_, err := Run(ctx, "qemu-img", "info", "nbd+unix://?socket="+socket)
+		return err
+	}), denied)
 }

@@ -19,17 +19,9 @@ import (
 // Run executes a program and returns what it printed. The error carries the program's own words.
 // The program is killed when ctx ends.
 func Run(ctx context.Context, program string, args ...string) ([]byte, error) {
-	return runWith(ctx, nil, program, args...)
-}
-
-// runWith is Run with a standard input, unless that is nil.
-func runWith(ctx context.Context, input []byte, program string, args ...string) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	command := exec.CommandContext(ctx, program, args...)
 	command.Stdout, command.Stderr = &stdout, &stderr
-	if input != nil {
-		command.Stdin = bytes.NewReader(input)
-	}
 	command.Env = append(os.Environ(), "LC_ALL=C")
 	if command.Err != nil { // mkfs and mkswap are in folders that an ordinary user's PATH lacks
 		for _, dir := range []string{"/usr/sbin/", "/sbin/"} {

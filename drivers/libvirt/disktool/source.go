@@ -24,7 +24,7 @@ type Source struct {
 	Volume *driver.Volume // one with a domain.UnitPath must be given as its block device
 }
 
-// program is a run of one of QEMU's programs that opens sources with the driver's rights.
+// program is a run of one of QEMU's programs that opens sources with the driver's rights, and no other files.
 type program struct {
 	*confine.Cmd
 	stderr bytes.Buffer
@@ -75,11 +75,12 @@ func (p *program) run(ctx context.Context) error {
 	return nil
 }
 
-// open calls use with the node of a source, which is valid until use returns.
+// open calls use with the node of a source, which the program may read until use returns.
 func (p *program) open(ctx context.Context, q QemuImg, s Source, use func(confine.Node) error) error {
 	if s.Disk != nil {
 		return q.withNode(ctx, s.Disk, func(n confine.Node) error {
 			p.complete(n, s.Disk.Key)
+			p.MayRead(n)
 			return use(n)
 		})
 	}
@@ -87,6 +88,7 @@ func (p *program) open(ctx context.Context, q QemuImg, s Source, use func(confin
 	if err != nil {
 		return err
 	}
+	p.MayRead(n)
 	return use(n)
 }
 

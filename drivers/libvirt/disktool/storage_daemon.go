@@ -45,6 +45,9 @@ func (q QemuImg) Serve(ctx context.Context, e Exports, use func(context.Context,
 		return p.open(bases, q, e.Sources[i], func(n confine.Node) error {
 			n["node-name"] = fmt.Sprint("disk", i)
 			n["read-only"], n["discard"] = !e.Writable, "unmap"
+			if e.Writable {
+				p.MayWrite(n)
+			}
 			options, _ := json.Marshal(n) // of strings, numbers and nodes
 			p.Args = append(p.Args, "--blockdev", string(options))
 			return openFrom(i + 1)

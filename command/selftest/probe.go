@@ -2,6 +2,7 @@ package selftest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	_ "embed"
 	"fmt"
@@ -86,13 +87,24 @@ func (g *guest) consoleLog(ctx context.Context) (string, error) {
 	return answer.Output, err
 }
 
+// checkAlive fails if the guest has ended, so that no step waits for its console until the timeout.
+func (g *guest) checkAlive(ctx context.Context) error {
+	status, host, err := g.locate(ctx)
+	if status != "SHUTOFF" {
+		return err
+	}
+	return &failure{text: "the instance is SHUTOFF (want ACTIVE)",
+		cause: "the guest has crashed or shut down, or its hypervisor was killed",
+		cure:  "read the log of the hypervisor on " + host + ", and look for a lack of memory there"}
+}
+
 // watch calls done with the guest's present facts, and then with those of each new round, until it returns true.
 func (g *guest) watch(ctx context.Context, done func(facts) bool) (last facts, _ error) {
 	err := poll(ctx, wait.Every(time.Second), func() (bool, error) {
 		log, err := g.consoleLog(ctx)
 		f := lastFacts(log)
 		if f == nil || (f["boot"] == last["boot"] && f["round"] == last["round"]) {
-			return false, err
+			return false, cmp.Or(g.checkAlive(ctx), err)
 		}
 		last = f
 		return done(f), nil
@@ -124,6 +136,9 @@ func (g *guest) checkConsole(ctx context.Context) (string, error) {
 		log, err := g.consoleLog(ctx)
 		printed = max(printed, len(log))
 		f := lastFacts(log)
+		if f == nil && g.whyNoProbe() == nil {
+			err = cmp.Or(g.checkAlive(ctx), err)
+		}
 		if f["lacks_tools"] == 1 {
 			err = &failure{text: "the guest cannot run the test's script",
 				cause: "the image lacks ping, cmp or timeout",

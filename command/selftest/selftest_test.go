@@ -86,7 +86,10 @@ func scriptedGuest(t *testing.T, log func(round int) (string, error)) *guest {
 	p.Test = &Test{Native: native, Timeout: time.Hour}
 	p.network = network{MTU: 1450, Type: "vxlan", PortSecurity: true, subnets: []subnet{{DHCP: true}}}
 	round := 0
-	p.Compute = func(_ context.Context, _, _ string, _, answer any) error {
+	p.Compute = func(_ context.Context, method, _ string, _, answer any) error {
+		if method == http.MethodGet {
+			return json.Unmarshal([]byte(`{"server": {"status": "ACTIVE"}}`), answer)
+		}
 		round++
 		output, err := log(round)
 		return errors.Join(err, json.Unmarshal(fmt.Appendf(nil, `{"output": %q}`, output), answer))
@@ -127,6 +130,21 @@ func TestStepsFailWithTheirCause(t *testing.T) {
 				return strings.ReplaceAll(c.log, "=N", fmt.Sprint("=", round)), nil
 			})
 			require.Regexp(t, "^failed: .*"+c.want, runNamed(t, g, c.step))
+		})
+	}
+}
+
+func TestStepsEndWhenTheGuestHasDied(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{stepConsole, stepMetadata} {
+		synctest.Test(t, func(t *testing.T) {
+			g := scriptedGuest(t, nil)
+			g.Compute = func(_ context.Context, _, _ string, _, answer any) error {
+				return json.Unmarshal([]byte(`{"output": "Booting", "server": {"status": "SHUTOFF"}}`), answer)
+			}
+			began := time.Now()
+			require.Regexp(t, "^failed: the instance is SHUTOFF .*has crashed", runNamed(t, g, step))
+			require.Less(t, time.Since(began), g.Timeout)
 		})
 	}
 }

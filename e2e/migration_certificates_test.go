@@ -89,7 +89,8 @@ func TestClusterRealGuestMigratesWithIssuedCertificates(t *testing.T) {
 	require.Eventually(t, func() bool { return !admits(to, from, "client") }, 90*time.Second, time.Second)
 }
 
-// A host trusts one other while it starts an arriving guest's QEMU. That must not fail its other migrations.
+// While a host starts the QEMU of an arriving guest, its QEMUs trust only that guest's source. A guest that leaves
+// the host in that moment must still arrive.
 func TestClusterRealGuestsMigrateAtOnce(t *testing.T) {
 	t.Parallel()
 	f := newSite(t, 1, 0, func(f *site) { f.servers[0].configure("tls {\n auto = true\n http = false\n}") })

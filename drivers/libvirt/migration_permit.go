@@ -1,7 +1,6 @@
 package libvirt
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -111,6 +110,11 @@ func (c *Config) Permit(instanceID string) (*gate.Permit, error) {
 }
 
 // Dial connects to the libvirtd of the driver with this configuration.
-func (c *Config) Dial(ctx context.Context) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "unix", cmp.Or(c.Socket, Socket()))
+func (c *Config) Dial(ctx context.Context) (conn net.Conn, err error) {
+	for _, socket := range c.sockets() {
+		if conn, err = new(net.Dialer).DialContext(ctx, "unix", socket); err == nil {
+			break
+		}
+	}
+	return conn, err
 }

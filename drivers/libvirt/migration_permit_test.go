@@ -99,6 +99,10 @@ func TestMigrationWaitsUntilQEMUTrustsTheDestination(t *testing.T) {
 	must(t, m.from.AbortMigration(t.Context(), &m.req.InstanceRef))
 	require.NotEmpty(t, result(progress))
 	m.requireStayed()
+
+	m.from.configure(map[string]any{"call_timeout": "30s"})
+	require.Regexp(t, distrust, result(m.check().begin()))
+	m.requireStayed()
 }
 
 func TestArrivingGuestKeepsToItsPermit(t *testing.T) {

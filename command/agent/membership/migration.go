@@ -27,7 +27,8 @@ type Migration struct {
 	trust migrationTrust
 }
 
-// Libvirt is what a gate.Gate needs of the destination's libvirtd and driver.
+// Libvirt is this host's libvirt driver. Dial connects to its libvirtd, and Permit returns what an arriving guest may
+// use.
 type Libvirt interface {
 	Dial(ctx context.Context) (net.Conn, error)
 	Permit(instanceID string) (*gate.Permit, error)

@@ -4,8 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -141,6 +144,16 @@ func TestSourceReachesOnlyItsOwnGuests(t *testing.T) {
 	require.Contains(t, exchange(t, conn, conn, end("your")), "is not that of instance mine")
 	require.Equal(t, string(end("mine")), exchange(t, conn, libvirt, end("mine")))
 	a.certify("own") // waits for the last write
+}
+
+func TestNoQEMUStartsWhileItWouldTrustOthers(t *testing.T) {
+	t.Parallel()
+	a := newArrivals(t)
+	a.certify("own", party{"other", ca.Connecting}, party{"third", ca.Connecting})
+	own := a.hosts["own"]
+	dir := filepath.Join(string(own.Dir), "qemu")
+	require.NoError(t, errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)))
+	require.Error(t, own.trust.whileOnly(own.Dir, "other", func() { t.Error("QEMU has started") }))
 }
 
 func TestLibvirtIsReachedOnlyFromTheSourceOfAMigration(t *testing.T) {

@@ -27,8 +27,8 @@ type Gate struct {
 	prepared bool   // the source has asked for a QEMU
 }
 
-// Relay passes the source's calls and libvirtd's answers until one side ends. After a read deadline of Source it still
-// passes answers. The caller closes both sides.
+// Relay passes the source's calls and libvirtd's answers until one side ends. When the read deadline of Source has
+// passed, it takes no more calls, but still delivers the answers to earlier ones. The caller closes both sides.
 func (g *Gate) Relay() {
 	ended, started := make(chan struct{}, 2), make(chan struct{})
 	go func() {

@@ -7,7 +7,11 @@ const url = process.env.KILONOVA_URL;
 
 test("the screen and the serial line work inside the page, and end with the user's role", async ({ page, context }) => {
   await context.request.post(`${url}/ui/session`, { data: { user: "demo", password: "kilonova" } });
-  await page.goto(`${url}/ui/instances`);
+  // Chromium drops its requests when the machine's addresses change, as they do in the tests beside this one.
+  await expect(async () => {
+    await page.goto(`${url}/ui/instances`);
+    await expect(page.getByRole("link", { name: "guest" })).toBeVisible();
+  }).toPass({ timeout: 120_000 });
   await page.getByRole("link", { name: "guest" }).click();
   await page.getByRole("link", { name: "Console" }).click();
   const frame = page.frameLocator("iframe");

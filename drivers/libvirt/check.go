@@ -99,7 +99,10 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 	}
 	_, free, err := h.storage.space(ctx)
 	_, noTool := exec.LookPath(h.cfg.QemuImg)
+	unsafe := h.cfg.checkSharing()
 	switch {
+	case unsafe != nil:
+		check.Text = unsafe.Error()
 	case err != nil:
 		check.Text = fmt.Sprintf("the storage of the disks cannot be measured: %v", err)
 		if _, missing := exec.LookPath("ceph"); missing != nil && h.storage.kind == "rbd" {

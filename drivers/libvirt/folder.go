@@ -180,8 +180,8 @@ func removeFiles(paths ...string) error {
 	return nil
 }
 
-// prepare makes the folder and an empty console log, both of the user that QEMU runs as: QEMU
-// itself creates the VNC socket, and opens the log where no virtlogd does it.
+// prepare makes the folder and an empty console log. QEMU's user can write both: QEMU itself creates the VNC socket,
+// and opens the log where no virtlogd does it.
 func (f folder) prepare(owner fileOwner, policy selinux.Policy) error {
 	// 0711: QEMU's user must get through to its own folder, and nobody need list the others.
 	if err := os.MkdirAll(filepath.Dir(f.path()), 0o711); err != nil {
@@ -190,10 +190,30 @@ func (f folder) prepare(owner fileOwner, policy selinux.Policy) error {
 	if err := os.Mkdir(f.path(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := plainfile.Touch(f.consoleLog()); err != nil {
+	return errors.Join(f.share(owner), f.label(policy))
+}
+
+// share lends the folder and the console log to QEMU's user where that is possible, and otherwise gives them away.
+func (f folder) share(owner fileOwner) error {
+	err := errors.ErrUnsupported
+	if os.Geteuid() == 0 && owner.known && owner.uid != 0 && !owner.container {
+		err = owner.lend(f.path())
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		return errors.Join(plainfile.Touch(f.consoleLog()), owner.take(f.path()), owner.take(f.consoleLog()))
+	}
+	if err != nil {
 		return err
 	}
-	return errors.Join(owner.take(f.path()), owner.take(f.consoleLog()), f.label(policy))
+	// With fs.protected_regular, virtlogd could not open a log of another user in this folder.
+	if err := os.Lchown(f.consoleLog(), 0, owner.gid); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	log, err := plainfile.Open(f.consoleLog(), os.O_CREATE|os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(log.Chown(0, owner.gid), log.Chmod(0o660), log.Close())
 }
 
 // label lets a confined QEMU make its sockets in the folder, and virtlogd write the log. New files
@@ -261,8 +281,9 @@ func emptyTrash(instancesDir string) error {
 
 // fileOwner is the user and group that QEMU runs as; nobody in particular when known is false.
 type fileOwner struct {
-	known    bool
-	uid, gid int
+	known     bool
+	container bool // it is the root of a container, which never sees its folder
+	uid, gid  int
 }
 
 // take gives a file to QEMU's user. It does nothing when that is not known, or is who we are.

@@ -199,7 +199,7 @@ func (h *host) askFingerprint() {
 }
 
 // platform returns what every guest of the host has in common. Errors: ErrUnavailable, ErrTimeout,
-// ctx's.
+// ctx's, and ErrConflict from checkSharing.
 func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 	f, err := h.hypervisor(ctx)
 	if err != nil {
@@ -207,6 +207,9 @@ func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 	}
 	if f.kvm.Blocks != "" {
 		return nil, fileOwner{}, driver.Errorf(driver.KindUnavailable, "%s", f.kvm.Text)
+	}
+	if err := h.cfg.checkSharing(); err != nil {
+		return nil, fileOwner{}, err
 	}
 	platform := f.host
 	platform.LacksAIO = !aio.HasRoom(h.root)

@@ -81,7 +81,9 @@ func reserveIDs(instancesDir, instanceID string) (int, error) {
 	return 0, driver.Errorf(driver.KindExhausted, "all %d ranges of ids for containers are taken", idRanges)
 }
 
-func containerRoot(id int) fileOwner { return fileOwner{known: true, uid: id, gid: id} }
+func containerRoot(id int) fileOwner {
+	return fileOwner{known: true, container: true, uid: id, gid: id}
+}
 
 // folderOwner returns the user who must enter an instance's folder: QEMU's, or the container's root.
 func (h *host) folderOwner(ctx context.Context, instanceID string) (fileOwner, error) {

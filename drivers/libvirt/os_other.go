@@ -22,6 +22,8 @@ func collapseHead(*os.File, int64) error { return errors.ErrUnsupported }
 
 func blockedDir(fileOwner, string) (string, error) { return "", nil }
 
+func (fileOwner) lend(string) error { return errors.ErrUnsupported }
+
 func usedBytes(string) int64 { return 0 }
 
 func reserve(string, int64) error { return nil }

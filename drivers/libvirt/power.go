@@ -257,6 +257,9 @@ func (d *Driver) Reboot(ctx context.Context, req *driver.RebootRequest) error {
 		if req.Type == driver.RebootSoft {
 			timeout = cmp.Or(max(0, req.Timeout), time.Duration(h.cfg.SoftRebootTimeout))
 		}
+		if _, _, err := h.platform(ctx); err != nil { // the guest would not start again
+			return err
+		}
 		if err := h.turnOff(ctx, g, p, timeout); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -44,6 +45,9 @@ func (o *opening) beginPull(ctx context.Context, p power, sources []disktool.Sou
 	}
 	private := f.privateSocket(pullSocket)
 	if err := takeSocket(job.socket, private); err != nil {
+		return nil, err
+	}
+	if err := os.Lchown(private, os.Getuid(), os.Getgid()); err != nil { // all QEMUs have one user
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, confine.HeaderTimeout)

@@ -83,7 +83,8 @@ func (h *host) admitDisks(ctx context.Context, g *guest) error {
 	if err := h.checkReach(owner); err != nil {
 		return err
 	}
-	if err := g.folder.label(h.selinux); err != nil { // the module may be newer than the folder
+	// The folder may be older than the SELinux module, or a copy without its access control list.
+	if err := errors.Join(g.folder.share(owner), g.folder.label(h.selinux)); err != nil {
 		return fileError(describe("start", g.id), err)
 	}
 	for _, d := range g.disks {

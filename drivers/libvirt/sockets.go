@@ -3,7 +3,6 @@ package libvirt
 import (
 	"cmp"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -47,7 +46,8 @@ func takeSocket(path, private string) error {
 	if info.Mode().Type() != fs.ModeSocket {
 		return fmt.Errorf("%s is no socket", path)
 	}
-	if err := errors.Join(os.Chown(unchecked, os.Getuid(), os.Getgid()), os.Chmod(unchecked, 0o600)); err != nil {
+	// It keeps its owner, or the next QEMU could not replace it in the sticky folder.
+	if err := os.Chmod(unchecked, 0o600); err != nil {
 		return err
 	}
 	// plain rename: a socket does not outlast a loss of power

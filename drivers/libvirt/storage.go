@@ -11,6 +11,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
+	"github.com/kilonova-cloud/kilonova/plugins/confine"
 )
 
 // StorageConfig has the keys that say where the guests' disks are.
@@ -60,6 +62,21 @@ func (c *StorageConfig) check() error {
 		return invalid("disks in Ceph need images_rbd_pool, rbd_user and rbd_key_file")
 	case strings.ContainsAny(c.RBDPool, "/@") || strings.HasPrefix(c.RBDPool, "-"):
 		return invalid("invalid images_rbd_pool %q (want the name of a pool)", c.RBDPool)
+	}
+	return nil
+}
+
+// checkSharing refuses shared_storage where it would make other hosts root on this one.
+func (c *Config) checkSharing() error {
+	if !c.SharedStorage {
+		return nil
+	}
+	if err := sharedfs.Check(nearestDir(c.InstancesDir)); err != nil {
+		return conflict("shared_storage: %v", err)
+	}
+	if !confine.CanLimitFiles() {
+		return conflict("shared_storage: other hosts could reach this host's files through the header of a disk: " +
+			"boot a kernel with landlock in /sys/kernel/security/lsm")
 	}
 	return nil
 }

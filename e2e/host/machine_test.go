@@ -150,6 +150,8 @@ type machine struct {
 	*shell
 	lan     *lan
 	address string
+	// settings are those of the driver in call, instead of driverSettings.
+	settings string
 }
 
 // processor has AMD's virtualisation, so that the machine runs its guests on KVM. An emulator inside an

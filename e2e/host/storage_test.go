@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -43,7 +44,8 @@ func (m *machine) call(result any, calls ...any) {
 	}
 	input, err := json.Marshal(list)
 	require.NoError(m.t, err)
-	out, err := m.feed(shellescape.QuoteCommand(append(argv, "/usr/local/bin/"+asDriver, driverSettings)), input)
+	argv = append(argv, "/usr/local/bin/"+asDriver, cmp.Or(m.settings, driverSettings))
+	out, err := m.feed(shellescape.QuoteCommand(argv), input)
 	require.NoError(m.t, err)
 	m.t.Logf("%s: %s: %.300s", m.name, calls[len(calls)-2], out)
 	require.NoError(m.t, json.Unmarshal([]byte(out), &result))

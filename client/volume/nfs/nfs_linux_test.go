@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -16,9 +17,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -129,6 +133,65 @@ func TestSnapshotsAreSparse(t *testing.T) {
 		require.NoError(t, err)
 		require.Less(t, diskspace.Allocated(string(i)), int64(4<<20), i)
 	}
+}
+
+// ramfs stands for a file system of the network.
+func TestMountThatFollowsLinksIsRefused(t *testing.T) {
+	t.Parallel()
+	dir := mount(t, "-t", "ramfs", "none")
+	d := &directory{cfg: Config{Dir: dir}}
+	_, err := d.Info(t.Context())
+	requireKind(t, structs.KindUnavailable, err)
+	require.ErrorContains(t, err, sharedfs.Options)
+	require.NoError(t, exec.Command("mount", "-o", "remount,bind,"+sharedfs.Options, dir).Run())
+	_, err = d.Info(t.Context())
+	require.NoError(t, err)
+}
+
+// lateForger is a backend on which another host changes the header of a snapshot right after each check of it.
+type lateForger struct {
+	*directory
+	header []byte
+}
+
+func (f lateForger) Disk(ctx context.Context, id structs.VolumeID, snapshot structs.SnapshotID) (qemuimg.Disk, error) {
+	i, err := f.find(id, snapshot)
+	if err == nil && !i.isRaw() {
+		err = os.WriteFile(string(i), f.header, 0o600)
+	}
+	disk, _ := f.directory.Disk(ctx, id, snapshot) // find has its error
+	return disk, err
+}
+
+func TestHeaderOfASnapshotNamesNoFileOfTheHost(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		testtool.Missing(t, "only root has files that its programs cannot read")
+	}
+	dir, own := t.TempDir(), t.TempDir()
+	forged, private := filepath.Join(own, qcow2File), filepath.Join(own, "private")
+	require.NoError(t, exec.Command("qemu-img", "create", "-f", "qcow2", "-o", "data_file_raw=on,data_file="+private,
+		forged, "1G").Run())
+	require.NoError(t, os.Chmod(private, 0o600))
+	header, err := os.ReadFile(forged)
+	require.NoError(t, err)
+	cluster := storetest.NewCluster(t, func(h storetest.Host) (volume.Store, error) {
+		d := &directory{cfg: Config{Dir: dir, HostID: h.ID}, poll: time.Second, step: func() error { return nil }}
+		return shared.New(lateForger{d, header}, shared.Config{RunDir: h.RunDir, HostID: h.ID, Step: d.step})
+	}, "a")
+	v := cluster.Place("a")
+	v.Must("", storetest.Create(volume.Source{}))
+	v.Attach("a")
+	v.Must("", storetest.Snapshot("used"))
+	if hasReflinks(t, dir) {
+		t.Skip("a snapshot with reflinks has no header")
+	}
+
+	_, _, err = cluster.Store("a").Export(t.Context(), v.Layout(), "used")
+	require.ErrorContains(t, err, "has a data file")
+	target := image(filepath.Join(own, rawFile))
+	require.NoError(t, errors.Join(os.WriteFile(string(target), nil, 0o600), os.Truncate(string(target), gib)))
+	require.ErrorContains(t, qemuimg.Copy(t.Context(), image(forged).disk(), target.disk(), true), "Permission denied")
 }
 
 func TestSnapshotNeedsSpace(t *testing.T) {

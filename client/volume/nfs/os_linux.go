@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -68,6 +69,9 @@ func checkMount(dir string) error {
 	if option := localLockOption(string(mounts), device); option != "" {
 		return structs.Errorf(structs.KindUnavailable, "%s is mounted with %s, so hosts cannot fence each other: "+
 			"mount it without that option", dir, option)
+	}
+	if err := sharedfs.Check(dir); err != nil {
+		return structs.Errorf(structs.KindUnavailable, "%w", err)
 	}
 	return nil
 }

@@ -68,12 +68,31 @@ func (d *directory) freeze(ctx context.Context, data image, draft string, w shar
 	}
 	size, err := data.size()
 	if err == nil {
-		err = qemuimg.Create(ctx, string(qcow2), size)
+		err = qcow2.format(ctx, size)
 	}
 	if err != nil {
 		return "", err
 	}
 	return qcow2, w.Local.Backup(ctx, shared.RootNode, qcow2.disk().Node, w.Fixed)
+}
+
+// format makes the image an empty qcow2 file. qemu-img reads a new header again, and would resize a file that another
+// host has named there meanwhile. So it works on this host's own disk.
+func (i image) format(ctx context.Context, size int64) error {
+	dir, err := os.MkdirTemp("", "kilonova-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	own := filepath.Join(dir, qcow2File)
+	if err := qemuimg.Create(ctx, own, size); err != nil {
+		return err
+	}
+	tables, err := os.ReadFile(own)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(string(i), tables, 0o600)
 }
 
 // DeleteSnapshot implements shared.Backend.

@@ -46,7 +46,8 @@ func (i image) disk() qemuimg.Disk {
 	if i.isRaw() {
 		return qemuimg.Disk{Node: qemuimg.Node{"driver": "raw", "file": file}}
 	}
-	return qemuimg.Disk{Node: qemuimg.Node{"driver": "qcow2", "file": file, "backing": nil}}
+	// Any host can write the header.
+	return qemuimg.Disk{Node: qemuimg.Node{"driver": "qcow2", "file": file, "backing": nil}}.Foreign(string(i))
 }
 
 func (i image) size() (int64, error) {

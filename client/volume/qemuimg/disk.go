@@ -39,7 +39,14 @@ type Disk struct {
 	// Env has the variables, as NAME=value, that a program needs to open the node.
 	Env []string
 
-	foreign string // path of a qcow2 file that a user has made
+	foreign string // path of a qcow2 file that others have made
+}
+
+// Foreign marks the disk in a qcow2 file as one that others have made. In Copy and Size only a confined program
+// parses it.
+func (d Disk) Foreign(path string) Disk {
+	d.foreign = path
+	return d
 }
 
 // Decrypted returns the payload of a disk in the LUKS format.
@@ -73,11 +80,11 @@ func Image(path, format string) (Disk, error) {
 	return Disk{Node: node}, nil
 }
 
-// UserImage is Image for a file that a user has made. In Copy and Size only a confined program parses it.
+// UserImage is Image for a file that a user has made. See Foreign.
 func UserImage(path, format string) (Disk, error) {
 	d, err := Image(path, format)
 	if format != "raw" {
-		d.foreign = path
+		d = d.Foreign(path)
 	}
 	return d, err
 }

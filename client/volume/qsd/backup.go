@@ -43,6 +43,9 @@ func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Nod
 	if err := d.Call(ctx, "blockdev-add", node, nil); err != nil {
 		return err
 	}
+	if err := d.CheckHeaders(ctx); err != nil {
+		return err
+	}
 	err := d.Call(ctx, "blockdev-backup", qemuimg.Node{"job-id": backupJob, "device": source, "target": backupNode,
 		"sync": "full", "auto-dismiss": false}, nil)
 	if err != nil {
@@ -59,6 +62,29 @@ func (d Daemon) runBackup(ctx context.Context, source string, target qemuimg.Nod
 		return errors.New("the daemon was replaced during a backup")
 	case job.Error != "":
 		return structs.Errorf(qemuimg.KindOf(job.Error), "the backup has failed: %s", job.Error)
+	}
+	return nil
+}
+
+// CheckHeaders refuses a daemon with a qcow2 file that keeps its data in another file, which could be any of this
+// host. It asks the daemon, because other hosts can change a shared file after any check of it.
+func (d Daemon) CheckHeaders(ctx context.Context) error {
+	var nodes []struct {
+		Image struct {
+			Specific struct {
+				Data struct {
+					DataFile string `json:"data-file"`
+				}
+			} `json:"format-specific"`
+		}
+	}
+	if err := d.Call(ctx, "query-named-block-nodes", qemuimg.Node{"flat": true}, &nodes); err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		if n.Image.Specific.Data.DataFile != "" {
+			return structs.Errorf(structs.KindInvalid, "the image has a data file, which is not allowed")
+		}
 	}
 	return nil
 }

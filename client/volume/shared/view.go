@@ -58,7 +58,11 @@ func (s *Store) serveView(ctx context.Context, v view, id structs.SnapshotID) er
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	return s.start(ctx, export{daemon: d, volume: v.volume, disk: disk, socket: s.socket(v.name), owner: -1})
+	err = s.start(ctx, export{daemon: d, volume: v.volume, disk: disk, socket: s.socket(v.name), owner: -1})
+	if err != nil {
+		return err
+	}
+	return d.CheckHeaders(ctx)
 }
 
 // removeView makes one attempt to remove all parts of a view.

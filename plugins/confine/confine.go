@@ -76,6 +76,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
+	if c.files != nil && !CanLimit(ctx, c.Path) {
+		c.files = nil
+	}
 	err := c.run(ctx)
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err()

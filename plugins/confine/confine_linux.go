@@ -120,7 +120,7 @@ func (c *Cmd) run(ctx context.Context) error {
 		c.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(id), Gid: uint32(id), Groups: c.Groups}
 	}
 	return onOwnThread(func() error {
-		if c.files != nil && CanLimitFiles() {
+		if c.files != nil {
 			runtime.LockOSThread() // a second time, so that the thread ends with its limits
 			if err := c.limitThread(path); err != nil {
 				return err

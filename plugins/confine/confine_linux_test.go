@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -120,7 +122,7 @@ func TestProgramInPrivateFolder(t *testing.T) {
 
 func TestProgramKeepsToItsFiles(t *testing.T) {
 	t.Parallel()
-	if !CanLimitFiles() {
+	if !hasLandlock() {
 		testtool.Missing(t, "the kernel lacks Landlock")
 	}
 	dir := t.TempDir()
@@ -138,7 +140,30 @@ func TestProgramKeepsToItsFiles(t *testing.T) {
 	require.NoError(t, c.Close())
 	require.Equal(t, "reads base\nreads source\nreads top\nwrites top\n", out.String())
 
-	c = Trusted("cat", path("other"))
-	require.NoError(t, c.Run(t.Context()), "the limits of one program have stayed for another")
+	// No thread of this process keeps the limits, which come with this flag.
+	flag := regexp.MustCompile(`NoNewPrivs:.*`)
+	own, err := os.ReadFile("/proc/self/status")
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		threads, _ := filepath.Glob("/proc/self/task/*/status")
+		return !slices.ContainsFunc(threads, func(path string) bool {
+			status, err := os.ReadFile(path)
+			return err == nil && !bytes.Equal(flag.Find(status), flag.Find(own))
+		})
+	}, time.Minute, 10*time.Millisecond)
+}
+
+func TestScriptThatCallsAnotherStillRuns(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	wrapper, other := filepath.Join(dir, "wrapper"), filepath.Join(dir, "other")
+	require.NoError(t, os.WriteFile(other, nil, 0o600))
+	require.NoError(t, os.WriteFile(wrapper, []byte("#!/bin/sh\nexec sh "+other), 0o700))
+	// A program that another test starts meanwhile may have the script open for writing.
+	require.Eventually(t, func() bool { return exec.Command(wrapper).Run() == nil }, time.Minute, time.Millisecond)
+	require.False(t, CanLimit(t.Context(), wrapper))
+	c := Trusted(wrapper)
+	c.MayRead(Node{})
+	require.NoError(t, c.Run(t.Context()))
 	require.NoError(t, c.Close())
 }

@@ -12,8 +12,7 @@ func environment() []string { return append(os.Environ(), "LC_ALL=C") }
 // Input returns the node of a file. Only Linux restricts the program.
 func (c *Cmd) Input(path string) (Node, error) { return Node{"driver": "file", "filename": path}, nil }
 
-// CanLimitFiles reports whether MayRead and MayWrite are enforced, as they are only on Linux.
-func CanLimitFiles() bool { return false }
+func hasLandlock() bool { return false }
 
 // Output returns path.
 func (c *Cmd) Output(path string) (string, error) { return path, nil }

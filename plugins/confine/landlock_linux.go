@@ -24,8 +24,7 @@ var systemFiles = []string{
 	"/etc/gnutls", "/etc/crypto-policies", "/etc/ssl/openssl.cnf", "/etc/ceph/ceph.conf", "/etc/libibverbs.d",
 }
 
-// CanLimitFiles reports whether the kernel enforces MayRead and MayWrite. That needs Landlock.
-func CanLimitFiles() bool {
+func hasLandlock() bool {
 	_, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
 	return errno == 0
 }

@@ -1,8 +1,14 @@
 package confine
 
+import (
+	"context"
+	"errors"
+	"sync"
+)
+
 // MayRead limits a Trusted program to the files that its nodes name, and to those of the system that it needs to run.
 // Otherwise it would open any file that the header of a disk names, and others can change a header after each check.
-// The files must exist when the program starts. See CanLimitFiles.
+// The files must exist when the program starts. See CanLimit.
 func (c *Cmd) MayRead(n Node) { c.mayOpen(n, false) }
 
 // MayWrite is MayRead for a node that the program changes. Its backing files stay read-only.
@@ -17,9 +23,33 @@ func (c *Cmd) mayOpen(n Node, writable bool) {
 		case Node:
 			c.mayOpen(value, writable && key != "backing")
 		case string:
-			if key == "filename" || key == "conf" && value != "" { // the second is Ceph's
-				c.files[value] = c.files[value] || writable && key == "filename"
+			isDisk, isCephConfig := key == "filename", key == "conf" && value != ""
+			if isDisk || isCephConfig {
+				c.files[value] = c.files[value] || (writable && isDisk)
 			}
 		}
 	}
+}
+
+// limitable has the programs that have run within the limits, as keys.
+var limitable sync.Map
+
+// CanLimit reports whether MayRead and MayWrite hold for a program. They do not without Landlock, nor for a program that
+// cannot start within them, such as a script that calls another in /opt.
+func CanLimit(ctx context.Context, program string) bool {
+	if _, ok := limitable.Load(program); ok || !hasLandlock() {
+		return ok
+	}
+	starts := func(files map[string]bool) bool {
+		ctx, cancel := context.WithTimeout(ctx, HeaderTimeout)
+		defer cancel()
+		c := Trusted(program, "--version")
+		c.files = files
+		return errors.Join(c.run(ctx), c.Close()) == nil
+	}
+	if starts(map[string]bool{}) {
+		limitable.Store(program, true)
+		return true
+	}
+	return !starts(nil) // a failure for another reason lifts no limit
 }

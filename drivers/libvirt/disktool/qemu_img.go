@@ -259,7 +259,7 @@ func (q QemuImg) withNode(ctx context.Context, d *domain.Disk, use func(confine.
 }
 
 // checkDataFile refuses a disk that keeps its data in another file: QEMU can write the header. Without
-// confine.CanLimitFiles, qemu-img would open that file with the driver's rights.
+// confine.CanLimit, qemu-img would open that file with the driver's rights.
 func checkDataFile(d *domain.Disk) error {
 	if d.Format == "qcow2" {
 		if external, err := hasDataFile(d.Path); err != nil || external {

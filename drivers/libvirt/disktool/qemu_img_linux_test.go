@@ -55,11 +55,12 @@ func TestCopiesOfAnImage(t *testing.T) {
 // The header changes after checkDataFile has read it, as another host or a QEMU can do.
 func TestProgramsOpenNoFileThatAHeaderNames(t *testing.T) {
 	t.Parallel()
-	testtool.Need(t, "qemu-img", "qemu-nbd", "qemu-storage-daemon")
-	if !confine.CanLimitFiles() {
+	testtool.Need(t, "qemu-img", "qemu-nbd")
+	if !confine.CanLimit(t.Context(), "qemu-img") {
 		testtool.Missing(t, "the kernel lacks Landlock")
 	}
-	q, ctx, dir := QemuImg("qemu-img"), t.Context(), t.TempDir()
+	const q = QemuImg("qemu-img")
+	ctx, dir := t.Context(), t.TempDir()
 	disk := &domain.Disk{Path: filepath.Join(dir, "disk"), Format: "qcow2"}
 	source := &domain.Disk{Path: filepath.Join(dir, "source"), Format: "raw"}
 	forged, private := filepath.Join(dir, "forged"), filepath.Join(dir, "private")

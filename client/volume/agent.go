@@ -120,9 +120,22 @@ func (a *Agent) Facts(ctx context.Context) []volumes.StoreFacts {
 		})
 	}
 	if wg.Wait(); ctx.Err() == nil {
-		a.facts.Store(&facts)
+		a.logChanges(a.facts.Swap(&facts), facts)
 	}
 	return facts
+}
+
+// logChanges logs the stores that have got a problem or lost it. before is nil at the start.
+func (a *Agent) logChanges(before *[]volumes.StoreFacts, after []volumes.StoreFacts) {
+	for i, f := range after {
+		had := before != nil && (*before)[i].Problem != ""
+		switch {
+		case f.Problem != "" && !had:
+			a.cfg.Logger.Warn("volume store is not usable", "store", f.Name, "error", f.Problem)
+		case f.Problem == "" && had:
+			a.cfg.Logger.Info("volume store is usable again", "store", f.Name)
+		}
+	}
 }
 
 // firstFacts limits how long the first registration of a host waits for its stores.

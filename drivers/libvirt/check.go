@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/internal/aio"
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/packaging"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -99,10 +100,10 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 	}
 	_, free, err := h.storage.space(ctx)
 	_, noTool := exec.LookPath(h.cfg.QemuImg)
-	unsafe := h.cfg.checkSharing()
+	unsafe := h.cfg.checkSharing(ctx)
 	switch {
 	case unsafe != nil:
-		check.Text = unsafe.Error()
+		check.Text, check.Cure = unsafe.Error(), sharedfs.Cure(unsafe)
 	case err != nil:
 		check.Text = fmt.Sprintf("the storage of the disks cannot be measured: %v", err)
 		if _, missing := exec.LookPath("ceph"); missing != nil && h.storage.kind == "rbd" {

@@ -90,11 +90,12 @@ func TestSharedStorageNeedsASafeMount(t *testing.T) {
 	require.ErrorContains(t, err, sharedfs.Options)
 	err = h.Reboot(t.Context(), &driver.RebootRequest{InstanceRef: next(spec).InstanceRef, Type: driver.RebootHard})
 	require.ErrorContains(t, err, sharedfs.Options)
+	require.ErrorContains(t, h.Suspend(t.Context(), &next(spec).InstanceRef), sharedfs.Options)
 	require.Equal(t, driver.PowerRunning, inspect(t, h.Driver, spec.InstanceID).Power)
 	h.stop(spec)
 	require.ErrorContains(t, h.Start(t.Context(), &next(spec).InstanceRef), sharedfs.Options)
 
-	_, err = script("mount", "-o", "remount,bind,"+sharedfs.Options, dir)
+	_, err = script("sh", "-c", check.Cure)
 	must(t, err)
 	must(t, h.Start(t.Context(), &next(spec).InstanceRef))
 }

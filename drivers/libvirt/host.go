@@ -208,8 +208,8 @@ func (h *host) platform(ctx context.Context) (*domain.Host, fileOwner, error) {
 	if f.kvm.Blocks != "" {
 		return nil, fileOwner{}, driver.Errorf(driver.KindUnavailable, "%s", f.kvm.Text)
 	}
-	if err := h.cfg.checkSharing(); err != nil {
-		return nil, fileOwner{}, err
+	if err := h.cfg.checkSharing(ctx); err != nil {
+		return nil, fileOwner{}, conflict("%v", err)
 	}
 	platform := f.host
 	platform.LacksAIO = !aio.HasRoom(h.root)

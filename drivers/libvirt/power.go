@@ -79,6 +79,12 @@ func (d *Driver) Start(ctx context.Context, ref *driver.InstanceRef) error {
 	})
 }
 
+// checkStartable fails if the host starts no guests. A call that is meant to start one again must not end it then.
+func (h *host) checkStartable(ctx context.Context) error {
+	_, _, err := h.platform(ctx)
+	return err
+}
+
 // powerOn starts the hypervisor process, unless it runs.
 func (h *host) powerOn(ctx context.Context, g *guest) error {
 	p, err := h.settled(ctx, g)
@@ -257,7 +263,7 @@ func (d *Driver) Reboot(ctx context.Context, req *driver.RebootRequest) error {
 		if req.Type == driver.RebootSoft {
 			timeout = cmp.Or(max(0, req.Timeout), time.Duration(h.cfg.SoftRebootTimeout))
 		}
-		if _, _, err := h.platform(ctx); err != nil { // the guest would not start again
+		if err := h.checkStartable(ctx); err != nil {
 			return err
 		}
 		if err := h.turnOff(ctx, g, p, timeout); err != nil {
@@ -320,6 +326,9 @@ func (d *Driver) Suspend(ctx context.Context, ref *driver.InstanceRef) error {
 			return notRunning(g, p)
 		case g.encrypted():
 			return conflict("the disks of instance %s are encrypted, and its saved memory would not be", g.id)
+		}
+		if err := h.checkStartable(ctx); err != nil {
+			return err
 		}
 		return do(ctx, h.slow, describe("suspend", g.id), func(s *session) error {
 			return s.DomainManagedSave(g.domain, uint32(golibvirt.DomainSaveRunning))

@@ -76,7 +76,7 @@ func (d *Driver) Unrescue(ctx context.Context, ref *driver.InstanceRef) error {
 		case err != nil:
 			return fileError(describe("read the definition from before the rescue of", g.id), err)
 		default:
-			if _, _, err := h.platform(ctx); err != nil { // the guest would not start again
+			if err := h.checkStartable(ctx); err != nil {
 				return err
 			}
 			if err := h.turnOff(ctx, g, p, time.Duration(h.cfg.SoftRebootTimeout)); err != nil {

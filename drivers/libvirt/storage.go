@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -67,16 +68,16 @@ func (c *StorageConfig) check() error {
 }
 
 // checkSharing refuses shared_storage where it would make other hosts root on this one.
-func (c *Config) checkSharing() error {
+func (c *Config) checkSharing(ctx context.Context) error {
 	if !c.SharedStorage {
 		return nil
 	}
 	if err := sharedfs.Check(nearestDir(c.InstancesDir)); err != nil {
-		return conflict("shared_storage: %v", err)
+		return fmt.Errorf("shared_storage: %w", err)
 	}
-	if !confine.CanLimitFiles() {
-		return conflict("shared_storage: other hosts could reach this host's files through the header of a disk: " +
-			"boot a kernel with landlock in /sys/kernel/security/lsm")
+	if !confine.CanLimit(ctx, c.QemuImg) {
+		return errors.New("shared_storage: other hosts could reach this host's files through the header of a disk: " +
+			"boot a kernel with landlock in /sys/kernel/security/lsm, and set qemu_img to no wrapper script")
 	}
 	return nil
 }

@@ -46,8 +46,7 @@ func TestLinksOfOthersAreNotFollowed(t *testing.T) {
 	require.Contains(t, check("/srv/nfs").Text, "give /srv/nfs a bind mount")
 	mount := "sudo mount -t nfs " + m.address + ":/srv/nfs /mnt/guests -o vers=4.2,hard"
 	m.run(mount)
-	require.Contains(t, check("/mnt/guests").Text, sharedfs.Options)
-	m.run("sudo mount -o remount,bind," + sharedfs.Options + " /mnt/guests")
+	m.run("sudo " + check("/mnt/guests").Cure)
 	require.True(t, check("/mnt/guests").Passed)
 
 	m.run("sudo umount /mnt/guests; " + mount + "," + sharedfs.Options)

@@ -1,7 +1,6 @@
 package sharedfs
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -33,9 +32,8 @@ func Check(dir string) error {
 	if mount.Flags&safeFlags == safeFlags {
 		return nil
 	}
-	const risk = "other hosts could reach this host's files through links in %s: "
 	if !slices.Contains(local, uint32(mount.Type)) {
-		return fmt.Errorf(risk+"mount its file system with %s", dir, Options)
+		return &unsafeMount{dir: dir}
 	}
 	real, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -43,7 +41,7 @@ func Check(dir string) error {
 	}
 	exports, _ := os.ReadFile(exportsFile) // only a file server has it
 	if export := writableExport(string(exports), real); export != "" {
-		return fmt.Errorf(risk+"it is exported, so give %s a bind mount with %s", dir, export, Options)
+		return &unsafeMount{dir: dir, export: export}
 	}
 	return nil
 }

@@ -21,9 +21,11 @@ func TestSharedMountNeedsAllOptions(t *testing.T) {
 		testtool.Missing(t, "cannot mount: "+err.Error())
 	}
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, unix.MNT_DETACH)) })
-	require.ErrorContains(t, Check(dir), "mount its file system with nodev,nosuid,nosymfollow")
+	below := filepath.Join(dir, "it's below")
+	require.NoError(t, os.Mkdir(below, 0o700))
+	require.ErrorContains(t, Check(below), "mount its file system with nodev,nosuid,nosymfollow")
 
-	out, err := exec.Command("mount", "-o", "remount,bind,"+Options, dir).CombinedOutput()
+	out, err := exec.Command("sh", "-c", Cure(Check(below))).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.NoError(t, Check(dir))
 	require.NoError(t, os.Symlink(os.DevNull, filepath.Join(dir, "link")))

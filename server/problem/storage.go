@@ -26,6 +26,8 @@ func ofVolume(kind *Kind, v *volumes.Volume, what string) problem {
 func ofVolumes(rd state.Reader, _ structs.Time) (all []problem) {
 	for _, v := range volumes.Unhealthy(rd) {
 		switch health := v.Health(rd); {
+		case health == volumes.Lost && v.Shared != "":
+			all = append(all, ofVolume(volumeLost, v, "is lost until a host can use its shared store again"))
 		case health == volumes.Lost:
 			all = append(all, ofVolume(volumeLost, v, "is lost: no host that is up has its data"))
 		case health == volumes.InDoubt:

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -148,6 +149,55 @@ func TestMountThatFollowsLinksIsRefused(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// remounted is a backend whose mount is unsafe while a flag is set.
+type remounted struct {
+	*directory
+	unsafe *atomic.Bool
+}
+
+func (r remounted) Identify(ctx context.Context) (string, error) {
+	id, err := r.directory.Identify(ctx)
+	if r.cfg.HostID == "a" && r.unsafe.Load() {
+		err = structs.Errorf(structs.KindUnavailable, "%w", sharedfs.ErrUnsafe)
+	}
+	return id, err
+}
+
+// openWrapped is open for a backend around the directory.
+func openWrapped(t *testing.T, dir string, wrap func(*directory) shared.Backend) storetest.Open {
+	open(t, dir, 0) // for its checks of the machine
+	return func(h storetest.Host) (volume.Store, error) {
+		d := &directory{cfg: Config{Dir: dir, HostID: h.ID}, poll: 100 * time.Millisecond, step: h.Step}
+		return shared.New(wrap(d), shared.Config{RunDir: h.RunDir, HostID: h.ID, Step: d.step, PollInterval: d.poll,
+			PollAlways: true})
+	}
+}
+
+func TestHostWithAnUnsafeMountServesUntilItIsLeftOut(t *testing.T) {
+	t.Parallel()
+	var unsafe atomic.Bool
+	wrap := func(d *directory) shared.Backend { return remounted{d, &unsafe} }
+	v := storetest.NewCluster(t, openWrapped(t, t.TempDir(), wrap), "a", "b").Place("b")
+	v.Must("", storetest.Create(volume.Source{}))
+	disk := v.Attach("a")
+	unsafe.Store(true)
+	require.ErrorContains(t, v.Try("a", storetest.Connect), sharedfs.ErrUnsafe.Error())
+	storetest.Fill(t, disk, 0, 1)
+
+	storetest.Fill(t, v.Attach("b"), 0, 2) // it waits for the end of the other host's daemon
+	unsafe.Store(false)
+	v.Detach("b")
+}
+
+func TestVolumeIsNeverAQcow2File(t *testing.T) {
+	t.Parallel()
+	d := &directory{cfg: Config{Dir: t.TempDir()}}
+	require.NoError(t, os.MkdirAll(d.volumeDir("v"), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(d.volumeDir("v"), qcow2File), nil, 0o600))
+	_, err := d.Disk(t.Context(), "v", "")
+	requireKind(t, structs.KindNotFound, err)
+}
+
 // lateForger is a backend on which another host changes the header of a snapshot right after each check of it.
 type lateForger struct {
 	*directory
@@ -175,10 +225,8 @@ func TestHeaderOfASnapshotNamesNoFileOfTheHost(t *testing.T) {
 	require.NoError(t, os.Chmod(private, 0o600))
 	header, err := os.ReadFile(forged)
 	require.NoError(t, err)
-	cluster := storetest.NewCluster(t, func(h storetest.Host) (volume.Store, error) {
-		d := &directory{cfg: Config{Dir: dir, HostID: h.ID}, poll: time.Second, step: func() error { return nil }}
-		return shared.New(lateForger{d, header}, shared.Config{RunDir: h.RunDir, HostID: h.ID, Step: d.step})
-	}, "a")
+	wrap := func(d *directory) shared.Backend { return lateForger{d, header} }
+	cluster := storetest.NewCluster(t, openWrapped(t, dir, wrap), "a")
 	v := cluster.Place("a")
 	v.Must("", storetest.Create(volume.Source{}))
 	v.Attach("a")

@@ -77,10 +77,11 @@ func (d *directory) find(id structs.VolumeID, snapshot structs.SnapshotID) (imag
 	if err != nil {
 		return "", err
 	}
-	for _, name := range []string{rawFile, qcow2File} {
-		if slices.Contains(names, name) {
-			return image(filepath.Join(dir, name)), nil
-		}
+	switch {
+	case slices.Contains(names, rawFile):
+		return image(filepath.Join(dir, rawFile)), nil
+	case snapshot != "" && slices.Contains(names, qcow2File): // the daemon of a volume would trust the header
+		return image(filepath.Join(dir, qcow2File)), nil
 	}
 	return "", structs.Errorf(structs.KindNotFound, "there is no data in %s", dir)
 }

@@ -76,6 +76,17 @@ func TestMonitorAnswersAfterEveryStart(t *testing.T) {
 	}
 }
 
+func TestBackupWritesNoFileThatAHeaderNames(t *testing.T) {
+	t.Parallel()
+	d, _, err := start(t, "driver=null-co,size=1048576")
+	require.NoError(t, err)
+	target := filepath.Join(t.TempDir(), "target")
+	require.NoError(t, exec.Command("qemu-img", "create", "-f", "qcow2", "-o", "data_file="+target+".other", target,
+		"1M").Run())
+	node := map[string]any{"driver": "qcow2", "file": map[string]any{"driver": "file", "filename": target}}
+	require.ErrorContains(t, d.Backup(t.Context(), "disk", node, nil), "has a data file")
+}
+
 func TestFailedStartSaysWhy(t *testing.T) {
 	t.Parallel()
 	d, _, err := start(t, "file,filename=missing")

@@ -18,7 +18,7 @@ type Backend interface {
 
 	// Info describes the storage, and prepares it if this is its first use.
 	Info(ctx context.Context) (*volumes.StoreInfo, error)
-	// Identify returns StoreInfo.Shared and changes nothing.
+	// Identify returns StoreInfo.Shared and changes nothing. It does so with sharedfs.ErrUnsafe too.
 	Identify(ctx context.Context) (string, error)
 
 	// Size returns KindNotFound for a missing volume or snapshot.

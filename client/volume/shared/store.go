@@ -3,6 +3,7 @@ package shared
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -180,7 +182,7 @@ func (s *Store) Info(ctx context.Context) (*volumes.StoreInfo, error) {
 // checkStorage returns KindUnavailable unless the backend reaches the storage of a layout.
 func (s *Store) checkStorage(ctx context.Context, l *volumes.Layout) error {
 	id, err := ask(ctx, s, "identify", s.backend.Identify)
-	if err == nil && id != l.Shared {
+	if (err == nil || errors.Is(err, sharedfs.ErrUnsafe)) && id != l.Shared {
 		return structs.Errorf(structs.KindUnavailable, "volume %s is in the storage %q, but this host reaches %q: "+
 			"is it mounted, and configured as on the other hosts?", l.ID, l.Shared, id)
 	}

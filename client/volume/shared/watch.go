@@ -2,9 +2,11 @@ package shared
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -76,12 +78,17 @@ func (s *Store) check(c *connection) error {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, repairTimeout)
 	defer cancel()
-	return s.call(ctx, l, func(ctx context.Context) error {
+	repair := func(ctx context.Context) error {
 		if works {
 			return s.repair(ctx, l.ID, "")
 		}
 		return s.repair(ctx, l.ID, c.Claim)
-	})
+	}
+	err := s.call(ctx, l, repair)
+	if errors.Is(err, sharedfs.ErrUnsafe) { // a host that was left out must still give way
+		return s.bounded(ctx, repair)
+	}
+	return err
 }
 
 // probe reads through the daemon of a volume. That fails if the storage has evicted the daemon, for
@@ -119,6 +126,9 @@ func (s *Store) repair(ctx context.Context, id structs.VolumeID, failed string) 
 		return err
 	}
 	if ok, err := s.serves(ctx, c, r); err != nil || ok && c.Claim != failed {
+		return err
+	}
+	if err := s.checkStorage(ctx, &c.Layout); err != nil { // no daemon starts on an unsafe mount
 		return err
 	}
 	s.cfg.Logger.Info("replacing the daemon of a volume", "volume_id", id)

@@ -1,6 +1,7 @@
 package hostcheck
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"al.essio.dev/pkg/shellescape"
 
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -28,6 +30,23 @@ func checkDataDir(dir string) driver.HostCheck {
 		free = -1
 	}
 	return describeDisk(dir, free, tryWrite(dir))
+}
+
+// checkSharedDir returns a failed check if the mount of a store on NFS is unsafe.
+func checkSharedDir(ctx context.Context, dir string) []driver.HostCheck {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	answer := make(chan error, 1)
+	go func() { answer <- sharedfs.Check(dir) }() // it hangs with the file server
+	select {
+	case err := <-answer:
+		if errors.Is(err, sharedfs.ErrUnsafe) {
+			return []driver.HostCheck{{Name: "nfs", Text: err.Error(), Cure: sharedfs.Cure(err),
+				Blocks: driver.AbilityVolumes}}
+		}
+	case <-ctx.Done():
+	}
+	return nil
 }
 
 func tryWrite(dir string) error {

@@ -28,6 +28,7 @@ type Checker struct {
 	// Ask calls Host.Peers on a server.
 	Ask func(ctx context.Context, server string) (*instances.HostPeersResponse, error)
 	// Thorough also tries RPC, gossip and libvirt of other machines, which log each attempt as an error.
+	// It also looks at the mounts of the stores on NFS.
 	Thorough bool
 
 	offset time.Duration // of the clock, as it was last reported
@@ -70,6 +71,11 @@ func (c *Checker) Remote(ctx context.Context) []driver.HostCheck {
 		}
 	}
 	checks := []driver.HostCheck{c.checkPorts(ctx, servers, peers), c.checkClock(against, synchronized())}
+	if c.Thorough { // an agent has the state of its stores itself
+		for _, store := range c.Config.Client.Volumes.NFS {
+			checks = append(checks, checkSharedDir(ctx, store.Dir)...)
+		}
+	}
 	if dir := c.Config.Client.MigrationPKIDir; dir != "" {
 		checks = append(checks, checkMigration(ctx, membership.MigrationDir(dir)))
 	}

@@ -281,8 +281,8 @@ func TestHardwareUEFI(t *testing.T) {
 	defer l.close()
 	l.run("echo efi=$(cat /sys/firmware/efi/fw_platform_size) tpm=$(cat /sys/class/tpm/tpm0/tpm_version_major)")
 	l.run("echo serial=$(cat /sys/block/vda/serial)")
-	l.run("grep flags /proc/cpuinfo")
-	require.Subset(t, strings.Fields(console(t, d, id)), []string{"sse4_2", "popcnt", "avx2"})
+	// The guest compares, because QEMU logs a byte twice when a long output has filled the console's socket.
+	l.require("grep -w sse4_2 /proc/cpuinfo | grep -w popcnt | grep -qw avx2")
 	require.Contains(t, console(t, d, id), "efi=64 tpm=2")
 	require.Contains(t, console(t, d, id), "serial=root")
 	require.FileExists(t, filepath.Join(w.bed.dir, "i", id, domain.NVRAM))

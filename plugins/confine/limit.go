@@ -34,8 +34,8 @@ func (c *Cmd) mayOpen(n Node, writable bool) {
 // limitable has the programs that have run within the limits, as keys.
 var limitable sync.Map
 
-// CanLimit reports whether MayRead and MayWrite hold for a program. They do not without Landlock, nor for a program that
-// cannot start within them, such as a script that calls another in /opt.
+// CanLimit reports whether MayRead and MayWrite hold for a program. They do not without Landlock, nor for a program
+// that cannot start within them, such as a script that calls another in /opt.
 func CanLimit(ctx context.Context, program string) bool {
 	if _, ok := limitable.Load(program); ok || !hasLandlock() {
 		return ok

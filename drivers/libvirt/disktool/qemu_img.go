@@ -93,11 +93,11 @@ func (q QemuImg) Create(ctx context.Context, d *domain.Disk, size int64, base *d
 	if d.Secret != "" { // the key is random, so its derivation may be short
 		args = append(args, "-o", "encrypt.format=luks,encrypt.iter-time=10,encrypt.key-secret="+secretID)
 	}
-	if err := plainfile.Touch(d.Path); err != nil {
-		return err
-	}
 	// QEMU times the derivation, and gives up if the kernel has accounted no CPU time to it yet.
 	for range 10 {
+		if err := plainfile.Touch(d.Path); err != nil { // each time, because QEMU removes it when it gives up
+			return err
+		}
 		err = q.run(ctx, d, nil, fileNode(d.Path), append(args, "--", d.Path, fmt.Sprint(size)))
 		if err == nil || !strings.Contains(err.Error(), "accurate CPU usage") {
 			break

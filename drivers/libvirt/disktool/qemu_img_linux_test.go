@@ -3,8 +3,10 @@ package disktool
 import (
 	"bytes"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -84,4 +86,20 @@ func TestProgramsOpenNoFileThatAHeaderNames(t *testing.T) {
 		_, err := Run(ctx, "qemu-img", "info", "nbd+unix://?socket="+socket)
 		return err
 	}), denied)
+}
+
+// qemu-img removes the file when it gives up the derivation of a key.
+func TestCreateIsRepeatedWithoutItsFile(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img")
+	dir := t.TempDir()
+	script, disk := filepath.Join(dir, "qemu-img"), &domain.Disk{Path: filepath.Join(dir, "disk"), Format: "qcow2"}
+	require.NoError(t, os.WriteFile(script, []byte(`#!/bin/sh
+[ "$1" = create ] && mkdir "$0.tried" && { rm "${0%/*}/disk"; echo no accurate CPU usage >&2; exit 1; }
+exec qemu-img "$@"`), 0o700))
+	// A program that another test starts meanwhile may have the script open for writing.
+	require.Eventually(t, func() bool { return exec.Command(script, "--version").Run() == nil }, time.Minute,
+		time.Millisecond)
+	require.NoError(t, QemuImg(script).Create(t.Context(), disk, 1<<20, nil))
+	require.DirExists(t, script+".tried")
 }

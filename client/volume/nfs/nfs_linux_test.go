@@ -218,7 +218,8 @@ func TestHeaderOfASnapshotNamesNoFileOfTheHost(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testtool.Missing(t, "only root has files that its programs cannot read")
 	}
-	dir, own := t.TempDir(), t.TempDir()
+	dir := mount(t, "-t", "tmpfs", "-o", "size=8g", "tmpfs") // with reflinks, a snapshot would have no header
+	own := t.TempDir()
 	forged, private := filepath.Join(own, qcow2File), filepath.Join(own, "private")
 	require.NoError(t, exec.Command("qemu-img", "create", "-f", "qcow2", "-o", "data_file_raw=on,data_file="+private,
 		forged, "1G").Run())
@@ -231,9 +232,6 @@ func TestHeaderOfASnapshotNamesNoFileOfTheHost(t *testing.T) {
 	v.Must("", storetest.Create(volume.Source{}))
 	v.Attach("a")
 	v.Must("", storetest.Snapshot("used"))
-	if hasReflinks(t, dir) {
-		t.Skip("a snapshot with reflinks has no header")
-	}
 
 	_, _, err = cluster.Store("a").Export(t.Context(), v.Layout(), "used")
 	require.ErrorContains(t, err, "has a data file")

@@ -2,6 +2,7 @@ package disktool
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // TestCopiesOfAnImage copies an image that only its owner can read, by itself and below an overlay.
@@ -88,6 +90,24 @@ func TestProgramsOpenNoFileThatAHeaderNames(t *testing.T) {
 	}), denied)
 }
 
+// The header of a flat VMDK disk names a second file, and checkDataFile does not read it.
+func TestDaemonOpensNoFileThatAHeaderNames(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img", "qemu-storage-daemon")
+	if !confine.CanLimit(t.Context(), "qemu-storage-daemon") {
+		testtool.Missing(t, "the kernel lacks Landlock")
+	}
+	dir := t.TempDir()
+	disk := &domain.Disk{Path: filepath.Join(dir, "disk.vmdk"), Format: "vmdk"}
+	_, err := Run(t.Context(), "qemu-img", "create", "-f", "vmdk", "-o", "subformat=monolithicFlat", disk.Path, "1M")
+	require.NoError(t, err)
+
+	exports := Exports{Socket: filepath.Join(dir, "s"), Sources: []Source{{Name: "root", Disk: disk}}}
+	use := func(context.Context, []driver.OpenedDisk) error { return nil }
+	err = QemuImg("qemu-img").Serve(t.Context(), exports, use)
+	require.ErrorContains(t, err, "disk-flat.vmdk': Permission denied")
+}
+
 // qemu-img removes the file when it gives up the derivation of a key.
 func TestCreateIsRepeatedWithoutItsFile(t *testing.T) {
 	t.Parallel()
@@ -97,7 +117,7 @@ func TestCreateIsRepeatedWithoutItsFile(t *testing.T) {
 	require.NoError(t, os.WriteFile(script, []byte(`#!/bin/sh
 [ "$1" = create ] && mkdir "$0.tried" && { rm "${0%/*}/disk"; echo no accurate CPU usage >&2; exit 1; }
 exec qemu-img "$@"`), 0o700))
-	// A program that another test starts meanwhile may have the script open for writing.
+	// Wait out ETXTBSY: a child that another test forks can inherit the descriptor of WriteFile.
 	require.Eventually(t, func() bool { return exec.Command(script, "--version").Run() == nil }, time.Minute,
 		time.Millisecond)
 	require.NoError(t, QemuImg(script).Create(t.Context(), disk, 1<<20, nil))

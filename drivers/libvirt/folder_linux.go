@@ -9,10 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lend lets QEMU's user make sockets in a folder that stays root's. libvirtd and virtlogd open files there by their
-// paths, as root. In a sticky folder that has the write bit of others, fs.protected_symlinks keeps them from following
-// a link of QEMU, and QEMU cannot replace root's files. Others cannot use that bit, because they may not enter.
-// The error is errors.ErrUnsupported on a file system without POSIX access control lists.
+// lend lets QEMU's user make sockets in a folder that root owns. It returns errors.ErrUnsupported
+// on a file system without POSIX access control lists.
+//
+// libvirtd and virtlogd open files in the folder as root, and must not follow a link that QEMU has
+// made. fs.protected_symlinks prevents that only in a sticky, world-writable folder, so lend sets
+// both bits. Other users still cannot write there, because they lack the execute bit.
 func (o fileOwner) lend(dir string) error {
 	const (
 		version                          = 2

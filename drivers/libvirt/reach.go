@@ -83,7 +83,8 @@ func (h *host) admitDisks(ctx context.Context, g *guest) error {
 	if err := h.checkReach(owner); err != nil {
 		return err
 	}
-	// The folder may be older than the SELinux module, or a copy without its access control list.
+	// Set the folder's rights and label at each start. A copy of the folder can lack its access
+	// control list, and a folder that is older than the SELinux module lacks its label.
 	if err := errors.Join(g.folder.share(owner), g.folder.label(h.selinux)); err != nil {
 		return fileError(describe("start", g.id), err)
 	}

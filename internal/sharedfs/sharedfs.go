@@ -1,5 +1,7 @@
-// Package sharedfs checks the mount of a directory that other hosts can write. Root opens files there by their paths,
-// in programs that follow links, so only the mount can keep another host from pointing them elsewhere.
+// Package sharedfs checks the mount options of a directory that other hosts can write.
+//
+// libvirtd and QEMU's programs open files there as root, and follow symbolic links. Another host can
+// replace a file with a link after any check of that file, so the mount itself must refuse links.
 package sharedfs
 
 import (
@@ -9,7 +11,7 @@ import (
 	"al.essio.dev/pkg/shellescape"
 )
 
-// ErrUnsafe is in the error of Check for a mount that lacks the Options.
+// ErrUnsafe is wrapped by the error that Check returns for a mount without the Options.
 var ErrUnsafe = errors.New("other hosts could reach this host's files through links")
 
 // Options are the mount options that Check asks for.
@@ -18,7 +20,7 @@ const Options = "nodev,nosuid,nosymfollow"
 // unsafeMount is the ErrUnsafe of a directory.
 type unsafeMount struct {
 	dir    string
-	export string // through which others reach a local directory; "" on a file system of the network
+	export string // the NFS export that contains dir; "" if dir is on a network file system
 }
 
 func (u *unsafeMount) Unwrap() error { return ErrUnsafe }
@@ -37,9 +39,9 @@ func Cure(err error) string {
 	switch {
 	case !errors.As(err, &u):
 		return ""
-	case u.export != "": // its file system may be the host's root
+	case u.export != "": // a remount could hit the root file system, which needs its links
 		return shellescape.QuoteCommand([]string{"mount", "--bind", "-o", Options, u.export, u.export})
 	}
-	// Of stacked mounts, as with autofs, findmnt would print each.
+	// With autofs, two mounts have the same target. -f makes findmnt print only the first.
 	return fmt.Sprintf(`mount -o remount,bind,%s "$(findmnt -n -f -o TARGET -T %s)"`, Options, shellescape.Quote(u.dir))
 }

@@ -140,7 +140,7 @@ func TestProgramKeepsToItsFiles(t *testing.T) {
 	require.NoError(t, c.Close())
 	require.Equal(t, "reads base\nreads source\nreads top\nwrites top\n", out.String())
 
-	// No thread of this process keeps the limits, which come with this flag.
+	// limitThread also sets NoNewPrivs, so that flag shows a thread that has kept the limits.
 	flag := regexp.MustCompile(`NoNewPrivs:.*`)
 	own, err := os.ReadFile("/proc/self/status")
 	require.NoError(t, err)
@@ -159,7 +159,7 @@ func TestScriptThatCallsAnotherStillRuns(t *testing.T) {
 	wrapper, other := filepath.Join(dir, "wrapper"), filepath.Join(dir, "other")
 	require.NoError(t, os.WriteFile(other, nil, 0o600))
 	require.NoError(t, os.WriteFile(wrapper, []byte("#!/bin/sh\nexec sh "+other), 0o700))
-	// A program that another test starts meanwhile may have the script open for writing.
+	// Wait out ETXTBSY: a child that another test forks can inherit the descriptor of WriteFile.
 	require.Eventually(t, func() bool { return exec.Command(wrapper).Run() == nil }, time.Minute, time.Millisecond)
 	require.False(t, CanLimit(t.Context(), wrapper))
 	c := Trusted(wrapper)

@@ -6,9 +6,11 @@ import (
 	"sync"
 )
 
-// MayRead limits a Trusted program to the files that its nodes name, and to those of the system that it needs to run.
-// Otherwise it would open any file that the header of a disk names, and others can change a header after each check.
-// The files must exist when the program starts. See CanLimit.
+// MayRead lets a Trusted program read the files of a node, which must exist when the program starts.
+//
+// After a call of MayRead or MayWrite, the program can open only the files of those nodes and the
+// system files that it needs to run. Without that limit it would open any file that a disk's header
+// names, and another host can change the header after any check. See CanLimit.
 func (c *Cmd) MayRead(n Node) { c.mayOpen(n, false) }
 
 // MayWrite is MayRead for a node that the program changes. Its backing files stay read-only.
@@ -31,7 +33,7 @@ func (c *Cmd) mayOpen(n Node, writable bool) {
 	}
 }
 
-// limitable has the programs that have run within the limits, as keys.
+// limitable is the set of programs that have started within the limits.
 var limitable sync.Map
 
 // CanLimit reports whether MayRead and MayWrite hold for a program. They do not without Landlock, nor for a program
@@ -51,5 +53,5 @@ func CanLimit(ctx context.Context, program string) bool {
 		limitable.Store(program, true)
 		return true
 	}
-	return !starts(nil) // a failure for another reason lifts no limit
+	return !starts(nil) // keep the limits if the program fails without them too
 }

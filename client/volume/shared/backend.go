@@ -18,7 +18,8 @@ type Backend interface {
 
 	// Info describes the storage, and prepares it if this is its first use.
 	Info(ctx context.Context) (*volumes.StoreInfo, error)
-	// Identify returns StoreInfo.Shared and changes nothing. It does so with sharedfs.ErrUnsafe too.
+	// Identify returns StoreInfo.Shared and changes nothing. The result is also valid if the error
+	// is sharedfs.ErrUnsafe.
 	Identify(ctx context.Context) (string, error)
 
 	// Size returns KindNotFound for a missing volume or snapshot.

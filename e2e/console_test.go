@@ -93,6 +93,7 @@ func TestConsolesRealGuest(t *testing.T) {
 	require.NoError(t, attach.Wait(), terminal.String())
 
 	b.open(throughProxy(t, run("instance", "console", "-url", "-protocol", "spice", "logged-on")))
+	require.Equal(t, append([]int{0}, slices.Repeat([]int{7}, 127)...), b.shortSPICETicket())
 	b.waitScreen("123123123 ")
 	b.do(chromedp.Click(chromedp.CSS("#screen canvas")))
 	b.answerUntil("456456456 ", map[string]string{"logged-on# ": "expr 456456456000 / 1000 \r"})
@@ -200,6 +201,19 @@ func (b *browser) waitText(text string) {
 		}
 		return err
 	})
+}
+
+// shortSPICETicket returns what the page of SPICE sends for an encrypted ticket of 127 sevens. A
+// real one is that short only by chance, as the key and the padding are random.
+func (b *browser) shortSPICETicket() []int {
+	b.t.Helper()
+	ticket, err := chromedp.Run(b.ctx, chromedp.Evaluate[[]int](`{
+		let sent;
+		sc.send_ticket.call({ ws: { send: (message) => (sent = message) } }, Array(127).fill(7));
+		[...new Uint8Array(sent).slice(-128)];
+	}`))
+	require.NoError(b.t, err)
+	return ticket
 }
 
 // screenshot also saves the picture in the directory $KILONOVA_SCREENSHOTS, if that is set.

@@ -9,9 +9,8 @@ export CGO_ENABLED := 0
 # The compiler and the linker are faster with fewer garbage collections.
 export GOFLAGS := $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath '-toolexec=env GOGC=400'
 
-# 2026.2.2, the first that knows Go 1.26.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
+NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
 
 MODULE  := github.com/kilonova-cloud/kilonova
 # Both have the same form in each clone, so that a commit always gives the same binary.

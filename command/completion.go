@@ -99,9 +99,9 @@ func (c completer) argumentWord(index int) string {
 		return ""
 	}
 	word := strings.TrimSuffix(words[min(index, len(words)-1)], "...")
-	last := strings.LastIndex(c.name, " ")
-	if last > 0 && (slices.Contains(strings.Split(word, "|"), "ID") || c.name == "keypair delete") {
-		return c.name[:last]
+	noun, _, hasVerb := strings.CutLast(c.name, " ")
+	if hasVerb && (slices.Contains(strings.Split(word, "|"), "ID") || c.name == "keypair delete") {
+		return noun
 	}
 	return word
 }

@@ -179,8 +179,8 @@ func after(seen, output string) (fresh string, whole bool) {
 		return rest, true
 	}
 	tail := seen[max(0, len(seen)-tailLength):]
-	if i := strings.LastIndex(output, tail); i >= 0 {
-		return output[i+len(tail):], true
+	if _, added, ok := strings.CutLast(output, tail); ok {
+		return added, true
 	}
 	return output, false
 }

@@ -227,8 +227,8 @@ func (c *Cache) qemuImg(ctx context.Context, limit time.Duration, from, to strin
 // lastLine returns the last line of a program's output, with at most 300 bytes.
 func lastLine(s string) string {
 	s = strings.TrimSpace(s)
-	if i := strings.LastIndexByte(s, '\n'); i >= 0 {
-		s = s[i+1:]
+	if _, last, ok := strings.CutLast(s, "\n"); ok {
+		s = last
 	}
 	return s[:min(len(s), 300)]
 }

@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"github.com/stmcginnis/gofish"
-	"github.com/stmcginnis/gofish/common"
-	schema "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/kilonova-cloud/kilonova/plugins/redirect"
 )
@@ -28,23 +27,23 @@ const (
 type bmc struct {
 	ctx     context.Context
 	client  *gofish.APIClient
-	system  *schema.ComputerSystem // as last read
-	details systemDetails          // read with it
-	pause   time.Duration          // between two looks at a change
+	system  *schemas.ComputerSystem // as last read
+	details systemDetails           // read with it
+	pause   time.Duration           // between two looks at a change
 }
 
 // systemDetails has the properties of a system that gofish hides.
 type systemDetails struct {
 	Boot         object
-	VirtualMedia common.Link
-	Settings     struct{ SettingsObject common.Link }       `json:"@Redfish.Settings"`
-	Links        struct{ ManagedBy, Managers common.Links } // Huawei has the latter
+	VirtualMedia schemas.Link
+	Settings     struct{ SettingsObject schemas.Link }       `json:"@Redfish.Settings"`
+	Links        struct{ ManagedBy, Managers schemas.Links } // Huawei has the latter
 }
 
 type manager struct {
-	common.Entity
+	schemas.Entity
 	FirmwareVersion string
-	VirtualMedia    common.Link
+	VirtualMedia    schemas.Link
 	Actions         struct{ Oem map[string]json.RawMessage }
 }
 
@@ -80,14 +79,14 @@ func dial(ctx context.Context, c *config, transport http.RoundTripper, pause tim
 }
 
 func (b *bmc) read(path string) error {
-	system, err := schema.GetComputerSystem(b.client, path)
+	system, err := schemas.GetComputerSystem(b.client, path)
 	if err != nil {
 		return fmt.Errorf("read the system from the BMC: %w", err)
 	}
 	return b.note(system)
 }
 
-func (b *bmc) note(system *schema.ComputerSystem) error {
+func (b *bmc) note(system *schemas.ComputerSystem) error {
 	system.DisableEtagMatch(true) // for Reset; see post
 	b.system, b.details = system, systemDetails{}
 	return json.Unmarshal(system.RawData, &b.details)
@@ -95,7 +94,7 @@ func (b *bmc) note(system *schema.ComputerSystem) error {
 
 func (b *bmc) managers() ([]*manager, error) {
 	links := slices.Concat(b.details.Links.ManagedBy, b.details.Links.Managers)
-	managers, err := common.GetObjects[manager](b.client, links.ToStrings())
+	managers, err := schemas.GetObjects[manager](b.client, links.ToStrings())
 	if err != nil {
 		return nil, fmt.Errorf("read the managers: %w", err)
 	}
@@ -112,10 +111,10 @@ func (b *bmc) madeBy(names ...string) bool {
 }
 
 // isOff is false for a machine between two states.
-func (b *bmc) isOff() bool { return b.system.PowerState == schema.OffPowerState }
+func (b *bmc) isOff() bool { return b.system.PowerState == schemas.OffPowerState }
 
 // reset brings the machine into a power state, unless it has it. After limit the error is errUnchanged.
-func (b *bmc) reset(how schema.ResetType, want schema.PowerState, limit time.Duration) error {
+func (b *bmc) reset(how schemas.ResetType, want schemas.PowerState, limit time.Duration) error {
 	reached := func() (bool, error) {
 		err := b.read(b.system.ODataID)
 		return b.system.PowerState == want, err
@@ -123,7 +122,7 @@ func (b *bmc) reset(how schema.ResetType, want schema.PowerState, limit time.Dur
 	if ok, err := reached(); ok || err != nil {
 		return err
 	}
-	err := b.system.Reset(how)
+	_, err := b.system.Reset(how) // the power state tells more than a task
 	if err == nil {
 		err = b.await(limit, reached)
 	} else if ok, _ := reached(); ok { // the machine was faster, and BMCs refuse a change to the present state
@@ -135,18 +134,20 @@ func (b *bmc) reset(how schema.ResetType, want schema.PowerState, limit time.Dur
 	return nil
 }
 
-func (b *bmc) powerOn() error { return b.reset(schema.OnResetType, schema.OnPowerState, changeTimeout) }
+func (b *bmc) powerOn() error {
+	return b.reset(schemas.OnResetType, schemas.OnPowerState, changeTimeout)
+}
 
 // powerOff gives the machine's system the time grace to shut down, and then cuts the power.
 func (b *bmc) powerOff(grace time.Duration) error {
-	known := b.system.SupportedResetTypes // empty if the BMC does not say
-	if grace > 0 && (len(known) == 0 || slices.Contains(known, schema.GracefulShutdownResetType)) {
-		err := b.reset(schema.GracefulShutdownResetType, schema.OffPowerState, grace)
+	known, _ := b.system.GetSupportedResetTypes() // empty if the BMC does not say
+	if grace > 0 && (len(known) == 0 || slices.Contains(known, schemas.GracefulShutdownResetType)) {
+		err := b.reset(schemas.GracefulShutdownResetType, schemas.OffPowerState, grace)
 		if !errors.Is(err, errUnchanged) && statusOf(err) == 0 {
 			return err
 		}
 	}
-	return b.reset(schema.ForceOffResetType, schema.OffPowerState, changeTimeout)
+	return b.reset(schemas.ForceOffResetType, schemas.OffPowerState, changeTimeout)
 }
 
 // bootMedium starts the machine anew from the medium at url.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stmcginnis/gofish/common"
+	"github.com/stmcginnis/gofish/schemas"
 )
 
 // Properties of a system's Boot.
@@ -113,7 +113,7 @@ func (b *bmc) patchBoot(change object) error {
 // importTarget returns Dell's action that imports a configuration, or "". Its name varies with the firmware.
 func (m *manager) importTarget() string {
 	for name, raw := range m.Actions.Oem {
-		var action common.ActionTarget
+		var action schemas.ActionTarget
 		if strings.HasSuffix(name, ".ImportSystemConfiguration") && json.Unmarshal(raw, &action) == nil {
 			return action.Target
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stmcginnis/gofish"
+
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -59,17 +61,17 @@ func (b *bmc) readSystem(h *hardware) error {
 	var major, minor, errata int64
 	_, _ = fmt.Sscanf(b.client.Service.RedfishVersion, "%d.%d.%d", &major, &minor, &errata) // only for display
 	h.Version = major*1e6 + minor*1e3 + errata
-	h.MemoryMiB = cmp.Or(int64(s.MemorySummary.TotalSystemMemoryGiB*1024), h.MemoryMiB)
+	h.MemoryMiB = cmp.Or(int64(gofish.Deref(s.MemorySummary.TotalSystemMemoryGiB)*1024), h.MemoryMiB)
 	h.CPUModel = cmp.Or(s.ProcessorSummary.Model, h.CPUModel)
-	h.Sockets = cmp.Or(s.ProcessorSummary.Count, h.Sockets)
-	threads := s.ProcessorSummary.LogicalProcessorCount
+	h.Sockets = cmp.Or(int(gofish.Deref(s.ProcessorSummary.Count)), h.Sockets)
+	threads := int(gofish.Deref(s.ProcessorSummary.LogicalProcessorCount))
 	if threads == 0 {
 		processors, err := s.Processors()
 		if err != nil {
 			return fmt.Errorf("read the processors: %w", err)
 		}
 		for _, p := range processors {
-			threads += p.TotalThreads
+			threads += gofish.Deref(p.TotalThreads)
 		}
 	}
 	h.CPUs = cmp.Or(threads, h.CPUs)

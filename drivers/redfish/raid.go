@@ -3,7 +3,8 @@ package redfish
 import (
 	"slices"
 
-	schema "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish"
+	"github.com/stmcginnis/gofish/schemas"
 )
 
 // usage is the space that volumes take of a drive, with mirrors and parity.
@@ -13,26 +14,27 @@ type usage struct {
 }
 
 // fills allows for a controller's metadata and rounding: 2 GiB, or 0.5% of a large drive.
-func (u usage) fills(d *schema.Drive) bool {
-	return d.CapacityBytes-u.bytes <= max(2<<30, d.CapacityBytes/200)
+func (u usage) fills(size int64) bool {
+	return size-u.bytes <= max(2<<30, size/200)
 }
 
 // driveUsages returns those of a controller's drives that are in a volume, by their paths.
-func driveUsages(volumes []*schema.Volume, drives []*schema.Drive) (map[string]usage, error) {
+func driveUsages(volumes []*schemas.Volume, drives []*schemas.Drive) (map[string]usage, error) {
 	usages := map[string]usage{}
 	for _, v := range volumes {
 		members, err := membersOf(v, drives)
 		if err != nil {
 			return nil, err
 		}
+		size := byteCount(v.CapacityBytes)
 		data := dataDrives(v, float64(len(members)))
-		unknown := data < 1 || v.CapacityBytes == 0
+		unknown := data < 1 || size == 0
 		if unknown {
 			data = float64(len(members))
 		}
 		for _, d := range members {
 			u := usages[d.ODataID]
-			u.bytes += int64(float64(v.CapacityBytes) / data)
+			u.bytes += int64(float64(size) / data)
 			u.estimated = u.estimated || unknown
 			usages[d.ODataID] = u
 		}
@@ -41,7 +43,7 @@ func driveUsages(volumes []*schema.Volume, drives []*schema.Drive) (map[string]u
 }
 
 // membersOf returns the drives of a volume. Some BMCs have only the links from drives to volumes.
-func membersOf(volume *schema.Volume, drives []*schema.Drive) ([]*schema.Drive, error) {
+func membersOf(volume *schemas.Volume, drives []*schemas.Drive) ([]*schemas.Drive, error) {
 	members, err := volume.Drives()
 	if err != nil || len(members) > 0 {
 		return members, err
@@ -51,7 +53,7 @@ func membersOf(volume *schema.Volume, drives []*schema.Drive) ([]*schema.Drive, 
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(volumes, func(v *schema.Volume) bool { return v.ODataID == volume.ODataID }) {
+		if slices.ContainsFunc(volumes, func(v *schemas.Volume) bool { return v.ODataID == volume.ODataID }) {
 			members = append(members, d)
 		}
 	}
@@ -59,7 +61,7 @@ func membersOf(volume *schema.Volume, drives []*schema.Drive) ([]*schema.Drive, 
 }
 
 // dataDrives returns how many of a volume's n drives add to its capacity, or 0 if the BMC does not say.
-func dataDrives(v *schema.Volume, n float64) float64 {
+func dataDrives(v *schemas.Volume, n float64) float64 {
 	level := string(v.RAIDType)
 	if level == "" {
 		level = string(v.VolumeType) // of older BMCs
@@ -81,7 +83,7 @@ func dataDrives(v *schema.Volume, n float64) float64 {
 	case "RAID6TP":
 		return n - 3
 	}
-	span := float64(v.MediaSpanCount) // drives in each
+	span := float64(gofish.Deref(v.MediaSpanCount)) // drives in each
 	switch {
 	case level == "RAID50" && span > 2:
 		return n - n/span

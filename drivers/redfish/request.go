@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/stmcginnis/gofish/common"
+	"github.com/stmcginnis/gofish/schemas"
 )
 
 // object is the body of a request.
@@ -105,7 +105,7 @@ func (b *bmc) await(limit time.Duration, done func() (bool, error)) error {
 
 // statusOf returns the HTTP status with which the BMC has refused a request, or 0 for other errors.
 func statusOf(err error) int {
-	if refusal, ok := errors.AsType[*common.Error](err); ok {
+	if refusal, ok := errors.AsType[*schemas.Error](err); ok {
 		return refusal.HTTPReturnedStatusCode
 	}
 	return 0
@@ -170,13 +170,13 @@ func (b *bmc) awaitTask(path string) error {
 		defer resp.Body.Close()
 		var task struct {
 			TaskState  string
-			TaskStatus common.Health
+			TaskStatus schemas.Health
 			Messages   []struct{ Message string }
 		}
 		_ = json.NewDecoder(resp.Body).Decode(&task) // a monitor may send no body
 		aborted := slices.Contains([]string{"Exception", "Killed", "Cancelled"}, task.TaskState)
 		switch {
-		case aborted || task.TaskStatus == common.CriticalHealth: // a task can be Completed with errors
+		case aborted || task.TaskStatus == schemas.CriticalHealth: // a task can be Completed with errors
 			return false, fmt.Errorf("the task %s has failed: %v", path, task.Messages)
 		case task.TaskState == "":
 			return resp.StatusCode != http.StatusAccepted, nil

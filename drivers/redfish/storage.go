@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stmcginnis/gofish/common"
-	schema "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish"
+	"github.com/stmcginnis/gofish/schemas"
 )
 
 // storage is what a BMC says of a machine's disks. It is reliable only while a system runs on the machine.
@@ -19,8 +19,8 @@ type storage struct {
 	unclear  []string         // controllers that do not say how their volumes use the drives
 }
 
-var offlineStates = []common.State{common.StandbyOfflineState, common.StandbySpareState,
-	common.UnavailableOfflineState, common.DisabledState}
+var offlineStates = []schemas.State{schemas.StandbyOfflineState, schemas.StandbySpareState,
+	schemas.UnavailableOfflineState, schemas.DisabledState}
 
 func (b *bmc) storage() (*storage, error) {
 	controllers, err := b.system.Storage()
@@ -38,43 +38,47 @@ func (b *bmc) storage() (*storage, error) {
 	return s, nil
 }
 
-func (s *storage) add(c *schema.Storage) error {
+func (s *storage) add(c *schemas.Storage) error {
 	volumes, volumesErr := c.Volumes()
 	drives, err := c.Drives()
 	if err = cmp.Or(err, volumesErr); err != nil {
 		return err
 	}
 	for _, v := range volumes {
-		s.sizes = append(s.sizes, int64(v.CapacityBytes))
+		s.sizes = append(s.sizes, byteCount(v.CapacityBytes))
 	}
 	usages, err := driveUsages(volumes, drives)
 	if err != nil {
 		return err
 	}
 	for _, d := range drives {
+		size := byteCount(d.CapacityBytes)
 		used, inVolume := usages[d.ODataID]
-		spare := d.HotspareType != "" && d.HotspareType != schema.NoneHotspareType
+		spare := d.HotspareType != "" && d.HotspareType != schemas.NoneHotspareType
 		switch {
-		case d.CapacityBytes == 0 || d.Status.State == common.AbsentState: // an empty bay
+		case size == 0 || d.Status.State == schemas.AbsentState: // an empty bay
 			continue
 		case spare || slices.Contains(offlineStates, d.Status.State):
 			s.offline = append(s.offline, c.ID+"/"+d.ID)
 		case len(volumes) > 0 && len(usages) == 0:
 			s.unclear = append(s.unclear, c.ID)
 		case !inVolume:
-			s.sizes = append(s.sizes, d.CapacityBytes)
-		case used.fills(d):
+			s.sizes = append(s.sizes, size)
+		case used.fills(size):
 		case used.estimated:
 			s.unclear = append(s.unclear, c.ID)
 		default:
 			s.unfilled = append(s.unfilled, c.ID+"/"+d.ID)
 		}
 		if d.SerialNumber != "" {
-			s.drives[strings.TrimSpace(d.SerialNumber)] = d.CapacityBytes
+			s.drives[strings.TrimSpace(d.SerialNumber)] = size
 		}
 	}
 	return nil
 }
+
+// byteCount returns the capacity of a drive or volume, or 0 if the BMC does not say.
+func byteCount(capacity *int) int64 { return int64(gofish.Deref(capacity)) }
 
 func (s *storage) bytes() (sum int64) {
 	for _, size := range s.sizes {

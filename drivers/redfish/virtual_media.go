@@ -8,18 +8,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stmcginnis/gofish/common"
+	"github.com/stmcginnis/gofish/schemas"
 )
 
 // virtualDrive is a resource of the type VirtualMedia. Lenovo's have no actions, and are patched instead.
 type virtualDrive struct {
-	common.Entity
+	schemas.Entity
 	MediaTypes []string
 	Inserted   bool
 	Image      string
 	Actions    struct {
-		Insert common.ActionTarget `json:"#VirtualMedia.InsertMedia"`
-		Eject  common.ActionTarget `json:"#VirtualMedia.EjectMedia"`
+		Insert schemas.ActionTarget `json:"#VirtualMedia.InsertMedia"`
+		Eject  schemas.ActionTarget `json:"#VirtualMedia.EjectMedia"`
 	}
 }
 
@@ -42,8 +42,8 @@ func (b *bmc) cdDrives() ([]*virtualDrive, error) {
 	return nil, errors.New("the BMC has no virtual CD drive; it may need a licence for that")
 }
 
-func (b *bmc) cdDrivesAt(collection common.Link) ([]*virtualDrive, error) {
-	drives, err := common.GetCollectionObjects[virtualDrive](b.client, collection.String())
+func (b *bmc) cdDrivesAt(collection schemas.Link) ([]*virtualDrive, error) {
+	drives, err := schemas.GetCollectionObjects[virtualDrive](b.client, collection.String())
 	if err != nil {
 		return nil, fmt.Errorf("list the virtual media: %w", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	schema "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/redfish/testbmc"
@@ -139,11 +139,11 @@ func TestUnmeasuredDisksFailTheWipe(t *testing.T) {
 
 func TestDataDrives(t *testing.T) {
 	t.Parallel()
-	for level, want := range map[schema.RAIDType]float64{"RAID0": 12, "RAID10": 6, "RAID10Triple": 4, "RAID5": 11,
+	for level, want := range map[schemas.RAIDType]float64{"RAID0": 12, "RAID10": 6, "RAID10Triple": 4, "RAID5": 11,
 		"RAID6": 10, "RAID6TP": 9, "RAID50": 10, "RAID60": 8, "": 0} {
-		require.Equal(t, want, dataDrives(&schema.Volume{RAIDType: level, MediaSpanCount: 6}, 12), level)
+		require.Equal(t, want, dataDrives(&schemas.Volume{RAIDType: level, MediaSpanCount: new(6)}, 12), level)
 	}
-	require.Zero(t, dataDrives(&schema.Volume{RAIDType: "RAID50"}, 12))
+	require.Zero(t, dataDrives(&schemas.Volume{RAIDType: "RAID50"}, 12))
 }
 
 func TestOnlyTheFirstBootReportsAWipe(t *testing.T) {

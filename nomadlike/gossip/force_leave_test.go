@@ -15,5 +15,5 @@ func TestForceLeave(t *testing.T) {
 	require.NoError(t, b.Close())
 	becomes(t, a, "b", "failed")
 	require.NoError(t, a.ForceLeave("b"))
-	require.Empty(t, status(a, "b"))
+	require.Empty(t, a.statusOf("b"))
 }

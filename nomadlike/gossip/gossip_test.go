@@ -48,18 +48,9 @@ func join(t *testing.T, p, to *Pool) {
 	}, testwait.Timeout, 10*time.Millisecond)
 }
 
-func status(p *Pool, name string) string {
-	for _, m := range p.Members() {
-		if m.Name == name {
-			return m.Status
-		}
-	}
-	return ""
-}
-
 func becomes(t *testing.T, p *Pool, name, want string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return status(p, name) == want }, 20*time.Second, 5*time.Millisecond,
+	require.Eventually(t, func() bool { return p.statusOf(name) == want }, 20*time.Second, 5*time.Millisecond,
 		"status of %s did not become %s", name, want)
 }
 
@@ -180,7 +171,7 @@ func TestRejoin(t *testing.T) {
 				require.NoError(t, b.Leave())
 			}
 			require.NoError(t, b.Close())
-			require.Eventually(t, func() bool { return status(a, "b") != "alive" }, 20*time.Second, 5*time.Millisecond)
+			require.Eventually(t, func() bool { return a.statusOf("b") != "alive" }, 20*time.Second, 5*time.Millisecond)
 			b = pool(t, "b", settings)
 			becomes(t, b, "a", "alive")
 			becomes(t, a, "b", "alive")

@@ -8,15 +8,11 @@ import (
 	"fmt"
 	"io"
 	"reflect"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
-
-// embedded matches the Go names of embedded structs, which package json puts before a key.
-var embedded = regexp.MustCompile(`\b[A-Z]\w*\.`)
 
 // Decode reads driver.Configuration.Settings into a struct with json tags. Fields without a key keep
 // their values. An unknown key and a wrong value are ErrInvalid.
@@ -34,8 +30,7 @@ func Decode[T any](raw []byte, into *T) error {
 		return nil
 	}
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		key := embedded.ReplaceAllString(wrong.Field, "")
-		return invalid("%s must be of type %s, not %s", key, wrong.Type, wrong.Value)
+		return invalid("%s must be of type %s, not %s", wrong.Field, wrong.Type, wrong.Value)
 	}
 	if key, found := strings.CutPrefix(err.Error(), "json: unknown field "); found {
 		return invalid("unknown key %s; the keys are %s", key, strings.Join(Keys[T](), ", "))

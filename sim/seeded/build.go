@@ -20,6 +20,9 @@ type edit struct{ file, old, new string }
 // prepend inserts code at the start of a function or struct.
 func prepend(file, head, code string) edit { return edit{file, head + " {", head + " { " + code + ";"} }
 
+// mapsDir has the part of the runtime that hashes the keys of maps. It cannot import the rest.
+const mapsDir = "../internal/runtime/maps/"
+
 // edits connect package runtime to runtimeSource. They keep its line numbers.
 var edits = []edit{
 	// Scheduling. Without the monitor thread, nothing preempts a goroutine, not even in a system call.
@@ -52,8 +55,11 @@ var edits = []edit{
 	// Randomness: math/rand, select, and the order of maps.
 	prepend("rand.go", "func rand() uint64", "return simRand()"),
 	{"select.go", "cheaprandn(", "simRandn("},
-	prepend("alg.go", "func alginit()", "for i := range hashkey { hashkey[i] = m5 * uintptr(2*i+3) }; return"),
-	prepend("hash64.go", "func memhash64Fallback(p unsafe.Pointer, seed uintptr) uintptr", "return simHash(p, seed)"),
+	prepend(mapsDir+"runtime_alg.go", "func AlgInit()",
+		"for i := range hashkey { hashkey[i] = m5 * uintptr(2*i+3) }; return"),
+	{mapsDir + "runtime_alg.go", "var UseAeshash bool", "var UseAeshash bool; var SimKey func(uint64) uint64"},
+	{"proc.go", "maps.AlgInit()", "maps.SimKey = simKey; maps.AlgInit()"},
+	prepend(mapsDir+"runtime_hash64.go", "func memHash64Fallback(k uint64, seed uintptr) uintptr", "k = SimKey(k)"),
 	{"malloc.go", "randomizeHeapBase = goexperiment", "randomizeHeapBase = false && goexperiment"},
 
 	// Speed: a short program spends much of its time on page faults.
@@ -105,8 +111,9 @@ func writeOverlay(dir, runtimeDir string) (string, error) {
 	}
 	replace := map[string]string{}
 	for name, text := range files {
-		replace[filepath.Join(runtimeDir, name)] = filepath.Join(dir, name)
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+		edited := filepath.Join(dir, filepath.Base(name))
+		replace[filepath.Join(runtimeDir, name)] = edited
+		if err := os.WriteFile(edited, []byte(text), 0o600); err != nil {
 			return "", err
 		}
 	}

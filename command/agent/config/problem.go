@@ -45,12 +45,9 @@ func (p Problems) sort() {
 }
 
 func splitPosition(where string) (file string, line, column int) {
-	i := strings.LastIndexByte(where, ':')
-	if i < 0 {
-		return where, 0, 0
-	}
-	_, _ = fmt.Sscanf(where[i+1:], "%d,%d", &line, &column)
-	return where[:i], line, column
+	file, position, _ := strings.CutLast(where, ":")
+	_, _ = fmt.Sscanf(position, "%d,%d", &line, &column)
+	return file, line, column
 }
 
 // sources are the positions at which settings and blocks are set, by path, for example
@@ -68,8 +65,8 @@ func (s sources) of(path string) string {
 }
 
 func parentPath(path string) string {
-	if i := strings.LastIndexByte(path, '.'); i >= 0 {
-		return path[:i]
+	if parent, _, ok := strings.CutLast(path, "."); ok {
+		return parent
 	}
 	return ""
 }

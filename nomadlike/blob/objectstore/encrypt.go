@@ -17,7 +17,7 @@ const keySize = 32
 
 // cipherConfig selects DARE 2.0 with AES-256-GCM, from the package with a number on.
 func cipherConfig(key []byte, first int64) sio.Config {
-	return sio.Config{MinVersion: sio.Version20, MaxVersion: sio.Version20, CipherSuites: []byte{sio.AES_256_GCM},
+	return sio.Config{MinVersion: sio.Version20, MaxVersion: sio.Version20, CipherSuites: []byte{sio.AES_GCM},
 		Key: key, SequenceNumber: uint32(first)}
 }
 

@@ -167,8 +167,8 @@ func lost(op *instances.Operation, h *instances.Host) instances.Outcome {
 
 // addressOf is the host's address without the port of its client.
 func addressOf(h *instances.Host) string {
-	if i := strings.LastIndexByte(h.RPCAddr, ':'); i >= 0 {
-		return strings.Trim(h.RPCAddr[:i], "[]")
+	if address, _, ok := strings.CutLast(h.RPCAddr, ":"); ok {
+		return strings.Trim(address, "[]")
 	}
 	return h.RPCAddr
 }

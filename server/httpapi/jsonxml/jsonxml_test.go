@@ -27,8 +27,8 @@ var refused = map[string]string{
 	`{"a": 1}`:                                    "one root",
 	`<a b="1"><b/></a>`:                           "repeats",
 	`<a b="1">text</a>`:                           "both text and fields",
-	`<a json:type="number">1, "admin": true</a>`:  `no valid "number"`,
-	`<a json:type="date"/>`:                       `no valid "date"`,
+	`<a json:type="number">1, "admin": true</a>`: `no valid "number"`,
+	`<a json:type="date"/>`:                      `no valid "date"`,
 }
 
 func TestToJSON(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/stmcginnis/gofish"
-	"github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 	"github.com/kilonova-cloud/kilonova/plugins/redirect"
@@ -39,6 +39,7 @@ func (a Redfish) session(ctx context.Context, use func(*controller) error) error
 	}
 	c, err := gofish.ConnectContext(ctx, gofish.ClientConfig{Endpoint: u.Scheme + "://" + u.Host,
 		Username: a.Username, Password: a.Password, BasicAuth: true,
+		NoModifyTransport: true, // or else gofish offers HTTP/2, and writes that into a.TLS
 		HTTPClient: &http.Client{CheckRedirect: redirect.Check,
 			Transport: &http.Transport{TLSClientConfig: a.TLS, DisableKeepAlives: true}}})
 	if err != nil {
@@ -49,13 +50,18 @@ func (a Redfish) session(ctx context.Context, use func(*controller) error) error
 			return err
 		}
 	}
-	var system *redfish.ComputerSystem // isOff is always called first
-	reset := func(kind redfish.ResetType) func() error { return func() error { return system.Reset(kind) } }
-	control := &controller{cut: reset(redfish.ForceOffResetType), on: reset(redfish.OnResetType),
-		shutDown: reset(redfish.GracefulShutdownResetType), reboot: reset(redfish.GracefulRestartResetType)}
+	var system *schemas.ComputerSystem // isOff is always called first
+	reset := func(kind schemas.ResetType) func() error {
+		return func() error {
+			_, err := system.Reset(kind) // the power state tells more than a task
+			return err
+		}
+	}
+	control := &controller{cut: reset(schemas.ForceOffResetType), on: reset(schemas.OnResetType),
+		shutDown: reset(schemas.GracefulShutdownResetType), reboot: reset(schemas.GracefulRestartResetType)}
 	control.isOff = func() (bool, error) {
-		system, err = redfish.GetComputerSystem(c, u.Path)
-		return err == nil && system.PowerState == redfish.OffPowerState, err
+		system, err = schemas.GetComputerSystem(c, u.Path)
+		return err == nil && system.PowerState == schemas.OffPowerState, err
 	}
 	return use(control)
 }

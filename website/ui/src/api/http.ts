@@ -99,7 +99,7 @@ type Link = { rel: string; href: string };
 /** Returns the items under a key from all pages of a list, in any API. */
 export async function list<T>(path: string, key: string): Promise<T[]> {
   const all: T[] = [];
-  for (let next = path; ; ) {
+  for (let next = path; ;) {
     const page = await get<Record<string, unknown>>(next);
     const items = page[key] as T[];
     all.push(...items);

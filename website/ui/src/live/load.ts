@@ -39,7 +39,7 @@ export function useLoad<T>(
     const load = async () => {
       outdated = true;
       if (running) return;
-      for (running = true; outdated && !stop.signal.aborted; ) {
+      for (running = true; outdated && !stop.signal.aborted;) {
         outdated = false;
         const result = await read(stop.signal).then(
           (data) => ({ data, error: undefined }),

@@ -25,7 +25,7 @@ const longestPause = 4000;
 
 async function* linesOf(body: ReadableStream<BufferSource>, alive: () => void): AsyncGenerator<Line> {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  for (let rest = ""; ; ) {
+  for (let rest = ""; ;) {
     const { value, done } = await reader.read();
     if (done) return;
     alive();

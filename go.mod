@@ -2,6 +2,9 @@ module github.com/kilonova-cloud/kilonova
 
 go 1.27.0
 
+// On Windows and macOS, SSL_CERT_FILE must not hide the authorities of the system.
+godebug x509sslcertoverrideplatform=0
+
 require (
 	al.essio.dev/pkg/shellescape v1.6.1
 	github.com/GehirnInc/crypt v0.0.0-20230320061759-8cc1b52080c5

@@ -144,3 +144,10 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestTwoSpellingsOfAnAttributeAreAMistake(t *testing.T) {
+	t.Parallel()
+	_, err := read("job \"shop\" {}\nvariable \"v\" { type = object({ \u00e9 = string, e\u0301 = string }) }", Input{})
+	require.ErrorContains(t, err, "stdin:2")
+	require.ErrorContains(t, err, "invalid type: multiple attributes that normalize to \"\u00e9\"")
+}

@@ -76,7 +76,7 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 	content, diags := block.Body.Content(variableSchema)
 	if a := content.Attributes["type"]; a != nil {
 		var problems hcl.Diagnostics
-		t, problems = typeexpr.TypeConstraint(a.Expr)
+		t, problems = typeOf(a.Expr)
 		diags = append(diags, problems...)
 	}
 	text, isFlag := in.Vars[name]
@@ -116,6 +116,16 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 		return cty.NilVal, append(diags, mistake(expr.Range(), "the number in variable %q is out of range", name))
 	}
 	return value, diags
+}
+
+// typeOf returns the type that an expression names.
+func typeOf(expr hcl.Expression) (t cty.Type, diags hcl.Diagnostics) {
+	defer func() {
+		if reason := recover(); reason != nil { // cty panics if an object has a name in two forms of Unicode
+			diags = hcl.Diagnostics{mistake(expr.Range(), "invalid type: %v", reason)}
+		}
+	}()
+	return typeexpr.TypeConstraint(expr)
 }
 
 // defaultOf returns the default of a variable, or an unknown value.

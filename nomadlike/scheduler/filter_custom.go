@@ -197,9 +197,13 @@ func ctyMap[T any](m map[string]T, element cty.Type) cty.Value {
 		return cty.MapValEmpty(element)
 	}
 	values := make(map[string]cty.Value, len(m))
-	// order-free: it copies a map
-	for key, v := range m {
-		values[key] = ctyOf(v)
+	// Users choose keys, and cty panics if two have the same normal form of Unicode. Of those, the key
+	// in that form counts.
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		normal := cty.NormalizeString(key)
+		if _, taken := values[normal]; !taken || key == normal {
+			values[normal] = ctyOf(m[key])
+		}
 	}
 	return cty.MapVal(values)
 }

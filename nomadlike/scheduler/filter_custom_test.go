@@ -84,3 +84,17 @@ func TestInvalidCustomFilters(t *testing.T) {
 	many["more"] = "true"
 	refuse("17 custom filters (want at most 16)", many)
 }
+
+func TestCustomFiltersSeeOneSpellingOfAKey(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	w.put(hostNo(1))
+	w.settle(func(s *settings.ClusterSettings) {
+		s.CustomFilters = map[string]string{"Own": `request.image_properties.K == "normal" &&
+			request.image_properties["\u00e9"] == "normal" && request.image_properties["\u00e8"] == "alone"`}
+	})
+	r := small(1)
+	r.ImageProps = pairsOf([]string{"K", "normal", "\u212a", "Kelvin", "\u00e9", "normal", "e\u0301", "combining",
+		"e\u0300", "alone"})
+	require.NotEmpty(t, w.scheduler(t, nil).Place([]Request{r})[0].HostID)
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/bougou/go-ipmi/pkg/client"
 	"github.com/bougou/go-ipmi/pkg/command/chassis"
@@ -29,13 +30,22 @@ func (a IPMI) Power(ctx context.Context, action fence.Action) error {
 	return a.session(ctx, func(c *controller) error { return c.power(ctx, action) })
 }
 
+// hostPort returns the host without brackets, because the library adds those of an IPv6 address.
+func (a IPMI) hostPort() (host string, port int, err error) {
+	host, text, err := net.SplitHostPort(a.Address)
+	if err != nil {
+		return strings.Trim(a.Address, "[]"), 623, nil
+	}
+	if port, err = strconv.Atoi(text); err != nil {
+		return "", 0, fmt.Errorf("invalid port %q (want a number)", text)
+	}
+	return host, port, nil
+}
+
 func (a IPMI) session(ctx context.Context, use func(*controller) error) error {
-	host, port := a.Address, 623
-	if h, p, err := net.SplitHostPort(a.Address); err == nil {
-		if port, err = strconv.Atoi(p); err != nil {
-			return fmt.Errorf("invalid port %q (want a number)", p)
-		}
-		host = h
+	host, port, err := a.hostPort()
+	if err != nil {
+		return err
 	}
 	c, err := client.NewClient(host, port, a.Username, a.Password)
 	if err != nil {

@@ -73,3 +73,15 @@ func TestIPMI(t *testing.T) {
 	a.Password = "mistaken"
 	require.ErrorContains(t, a.PowerOff(t.Context()), "no IPMI 2.0 session")
 }
+
+func TestIPMIAddresses(t *testing.T) {
+	t.Parallel()
+	for address, want := range map[string]string{"bmc": "bmc 623", "192.0.2.9:700": "192.0.2.9 700",
+		"2001:db8::9": "2001:db8::9 623", "[2001:db8::9]": "2001:db8::9 623", "[2001:db8::9]:700": "2001:db8::9 700"} {
+		host, port, err := IPMI{Address: address}.hostPort()
+		require.NoError(t, err)
+		require.Equal(t, want, fmt.Sprint(host, " ", port))
+	}
+	_, _, err := IPMI{Address: "bmc:ipmi"}.hostPort()
+	require.ErrorContains(t, err, `invalid port "ipmi"`)
+}

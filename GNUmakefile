@@ -10,7 +10,7 @@ export CGO_ENABLED := 0
 export GOFLAGS := $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath '-toolexec=env GOGC=400'
 
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 
 MODULE  := github.com/kilonova-cloud/kilonova
 # Both have the same form in each clone, so that a commit always gives the same binary.

@@ -10,6 +10,7 @@ export CGO_ENABLED := 0
 export GOFLAGS := $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath '-toolexec=env GOGC=400'
 
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+# 2.49.2 needs an untagged version of github.com/anchore/ar, which not every module proxy serves.
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 
 MODULE  := github.com/kilonova-cloud/kilonova

@@ -215,6 +215,7 @@ func (f lateForger) Disk(ctx context.Context, id structs.VolumeID, snapshot stru
 
 func TestHeaderOfASnapshotNamesNoFileOfTheHost(t *testing.T) {
 	t.Parallel()
+	testtool.Need(t, "qemu-img")
 	if os.Geteuid() != 0 {
 		testtool.Missing(t, "only root has files that its programs cannot read")
 	}

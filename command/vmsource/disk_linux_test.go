@@ -137,7 +137,8 @@ func TestPackageReachesNoOtherFile(t *testing.T) {
 		"extent":       `qemu-img create -f vmdk -o subformat=monolithicFlat shop/disk 8M`,
 		"parent": `qemu-img convert -O vmdk plain.raw base.vmdk
 			qemu-img create -f vmdk -F vmdk -b "$PWD/base.vmdk" shop/disk`,
-		// The descriptor ends at its first zero. If its random CID is short, the rest of a longer text follows.
+		// QEMU reads the descriptor up to its first NUL. It rewrites the text with a random CID, and a short CID
+		// leaves old bytes after that NUL.
 		"parent in a comment": `qemu-img convert -O vmdk plain.raw base.vmdk; cp base.vmdk shop/disk
 			end=$(dd if=shop/disk bs=512 skip=1 count=20 | head -z -n 1 | tr -d '\0' | wc -c)
 			echo "# parentFileNameHint=\"$PWD/base.vmdk\"" | dd of=shop/disk bs=1 seek=$((512 + end)) conv=notrunc

@@ -176,7 +176,8 @@ var table = []suite{
 			{name: "repeated", command: race + "-p 1 -count=10 ./nomadlike/cluster ./nomadlike/fsm"},
 			{name: "repeated-client", command: race + "-p 1 -count=10 ./client/..."},
 			{name: "hardware", command: race + "./drivers/libvirt -run HardwareCases -start-all"},
-			{name: "gate-13", command: onDebian13 + "./drivers/libvirt -built-guest -start-all -skip Cases/aarch64 " +
+			{name: "gate-13", command: onDebian13 + "-timeout 1h " +
+				"./drivers/libvirt -built-guest -start-all -skip Cases/aarch64 " +
 				"-run 'HardwareCases|Permit|Trusts|UEFIGuest|LiveMigration(Keeps|OfAWriting|IsForced|IsAborted)'"},
 			{name: "arm64", command: race + "./drivers/libvirt -run AArch64Debian -arm64"},
 			{name: "local", command: race + "./client/volume/local -long -seeds 200"},

@@ -11,9 +11,9 @@ import (
 // The linker sets Commit and Date: -X github.com/kilonova-cloud/kilonova/version.Commit=...
 var (
 	// Version is the release, or the next one for a prerelease.
-	Version = "0.2.0"
+	Version = "0.3.0"
 	// Prerelease is "" for a release.
-	Prerelease = ""
+	Prerelease = "dev"
 	// Commit is the git commit. If it is empty, Get uses the one that the Go toolchain recorded.
 	Commit = ""
 	// Date is the time of the commit in RFC 3339.

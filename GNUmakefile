@@ -145,7 +145,7 @@ soak: e2e-soak ## Upgrade a cluster with real guests, then load and break it for
 
 .PHONY: suites
 suites: ## Run the outdated suites (hours; root; after make deps)
-	$(SUITES) $(if $(CI_SECONDS),ci $(CI_SECONDS),outdated)
+	$(SUITES) outdated
 
 .PHONY: suites-status
 suites-status: ## List the suites, each with its last pass

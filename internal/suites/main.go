@@ -7,16 +7,13 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 )
 
 var errUsage = errors.New(`want one of these commands:
   run NAME [ARGS]  run a suite; with ARGS only its first step, and record nothing
   rest [ARGS]      run the end-to-end tests that belong to no suite
   outdated         run the outdated suites
-  ci SECONDS       run those for CI, which has begun so many seconds ago
   require          fail unless each suite has passed on the present sources
   status           print the last pass of each suite`)
 
@@ -55,14 +52,8 @@ func (c *checkout) command(args ...string) error {
 		cmd.Env = nil // nothing is recorded, so a test that lacks a tool may be skipped
 		return cmd.Run()
 	case verb == "outdated" && len(args) == 0:
-		err := c.runOutdated(func(status) (bool, error) { return true, nil })
+		err := c.runOutdated()
 		return errors.Join(err, c.report())
-	case verb == "ci" && len(args) == 1:
-		seconds, err := strconv.Atoi(args[0])
-		if err != nil {
-			return errUsage
-		}
-		return c.runOutdated(inCI(time.Now().Add(-time.Duration(seconds) * time.Second)))
 	case verb == "require" && len(args) == 0:
 		return c.requireCurrent()
 	case verb == "status" && len(args) == 0:

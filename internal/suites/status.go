@@ -9,13 +9,6 @@ import (
 	"time"
 )
 
-const (
-	// ciGoal is the time within which CI runs suites that are outdated only by other code.
-	ciGoal = 30 * time.Minute
-	// ciLimit is the time by which any suite must have ended, a little before CI is cut off.
-	ciLimit = 85 * time.Minute
-)
-
 // status compares the record of a suite with the sources.
 type status struct {
 	suite
@@ -40,14 +33,6 @@ func (s status) current() bool { return !s.failed() && s.Passed != nil && s.Pass
 
 func (s status) resumable() bool { return s.Begun != nil && s.Begun.Own == s.present.Own }
 
-// required reports whether CI fails without a pass of the suite.
-func (s status) required() bool {
-	if s.Passed == nil {
-		return s.when == fromTheStart
-	}
-	return s.when != byHand && s.Passed.Own != s.present.Own
-}
-
 func (s status) duration() time.Duration {
 	if s.Passed == nil {
 		return s.estimate
@@ -71,8 +56,7 @@ func (s status) String() string {
 	return "OUTDATED: other code has changed since its pass on " + s.Passed.Date
 }
 
-// statuses returns those of all suites in the order in which they run: the required ones, the others that CI may
-// run, and the rest. Among equals the oldest pass comes first.
+// statuses returns the status of each suite in the order in which they run: the oldest pass comes first.
 func (c *checkout) statuses() (all []status, _ error) {
 	for _, s := range c.suites {
 		st, err := c.statusOf(s)
@@ -81,12 +65,9 @@ func (c *checkout) statuses() (all []status, _ error) {
 		}
 		all = append(all, st)
 	}
-	rank := func(s status) int {
-		return slices.Index([]bool{s.required(), s.when != byHand, true}, true)
-	}
 	date := func(s status) string { return cmp.Or(s.Passed, &run{}).Date }
 	slices.SortStableFunc(all, func(a, b status) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(date(a), date(b)))
+		return cmp.Compare(date(a), date(b))
 	})
 	return all, nil
 }
@@ -120,30 +101,11 @@ func (c *checkout) requireCurrent() error {
 	return nil
 }
 
-// runOutdated runs the outdated suites that choose accepts. One that fails does not stop the others.
-func (c *checkout) runOutdated(choose func(status) (bool, error)) error {
+// runOutdated runs the outdated suites. A suite that fails does not stop the others.
+func (c *checkout) runOutdated() error {
 	all, failures := c.statuses()
 	for _, s := range slices.DeleteFunc(all, status.current) {
-		chosen, err := choose(s)
-		if chosen {
-			err = c.runSuite(s.suite)
-		}
-		failures = errors.Join(failures, err)
+		failures = errors.Join(failures, c.runSuite(s.suite))
 	}
 	return failures
-}
-
-// inCI chooses the suites for a run of CI.
-func inCI(began time.Time) func(status) (bool, error) {
-	return func(s status) (bool, error) {
-		end := time.Since(began) + s.duration()
-		if !s.required() {
-			return s.when != byHand && end <= ciGoal, nil
-		}
-		if end > ciLimit {
-			return false, fmt.Errorf("no time is left for %s (want `make e2e-%[1]s`, and a commit of %s)", s.name,
-				recordFile)
-		}
-		return true, nil
-	}
 }

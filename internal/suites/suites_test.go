@@ -32,8 +32,8 @@ func newLab(t *testing.T, suites ...suite) lab {
 	return l
 }
 
-func simple(name string, when occasion) suite {
-	return suite{name: name, own: name, when: when, estimate: 10 * time.Minute,
+func simple(name string) suite {
+	return suite{name: name, own: name, estimate: 10 * time.Minute,
 		steps: []step{{name: "only", command: "echo " + name + " >>ran.md; test ! -e " + name + "/broken*"}}}
 }
 
@@ -54,12 +54,9 @@ func (l lab) expect(want string, args ...string) error {
 	return failure
 }
 
-func TestCIRunsChangedSuitesAndFillsItsTimeWithOthers(t *testing.T) {
-	l := newLab(t, simple("a", afterFirstPass), simple("b", fromTheStart), simple("c", byHand))
-	const early, late, tooLate = "0", "2400", "5400"
-	require.NoError(t, l.expect("b", "ci", late))
-	require.NoError(t, l.expect("a", "ci", early))
-	require.NoError(t, l.expect("c", "outdated"))
+func TestOutdatedSuitesAreReportedWithoutAFailure(t *testing.T) {
+	l := newLab(t, simple("a"), simple("b"), simple("c"))
+	require.NoError(t, l.expect("a b c", "outdated"))
 
 	l.write("a/README.md", "docs")
 	l.write("website/docs/picture.png", "docs")
@@ -67,24 +64,23 @@ func TestCIRunsChangedSuitesAndFillsItsTimeWithOthers(t *testing.T) {
 
 	l.write("a/code", "1")
 	l.write("c/code", "1")
-	require.ErrorContains(t, l.expect("", "ci", tooLate), "make e2e-a")
-	require.NoError(t, l.expect("a", "ci", late))
+	require.NoError(t, l.expect("a", "run", "a"))
 	var report strings.Builder
 	l.out = &report
-	require.NoError(t, l.command("status"))
+	require.NoError(t, l.expect("", "status"))
 	require.Regexp(t, `e2e-a .* current.*\n.*e2e-b .*OUTDATED: other.*\n.*e2e-c .*OUTDATED: its own`, report.String())
 
 	l.write("b/broken", "")
-	require.ErrorContains(t, l.expect("b a", "ci", early), "b failed")
-	require.Error(t, l.expect("b", "ci", late), "a failure is no pass")
+	require.ErrorContains(t, l.expect("a b c", "outdated"), "b failed")
+	require.Error(t, l.expect("b", "outdated"), "a failure is no pass")
 
 	l.write("a/broken.md", "")
 	require.Error(t, l.expect("a", "run", "a"))
-	require.Error(t, l.expect("b a", "ci", early), "a failure on the same sources cancels the pass")
+	require.Error(t, l.expect("a b", "outdated"), "a failure on the same sources cancels the pass")
 }
 
 func TestReleaseNeedsEachSuiteOnThePresentSources(t *testing.T) {
-	l := newLab(t, simple("a", fromTheStart), simple("b", byHand))
+	l := newLab(t, simple("a"), simple("b"))
 	require.NoError(t, l.expect("a", "run", "a"))
 	require.ErrorContains(t, l.expect("", "require"), "outdated: b (")
 	require.NoError(t, l.expect("b", "outdated"))
@@ -94,7 +90,7 @@ func TestReleaseNeedsEachSuiteOnThePresentSources(t *testing.T) {
 }
 
 func TestOldestPassComesFirst(t *testing.T) {
-	l := newLab(t, simple("a", fromTheStart), simple("b", fromTheStart))
+	l := newLab(t, simple("a"), simple("b"))
 	l.write(recordFile, "\ufeff"+`{"suite":"a","passed":{"date":"2026-02-01"}}`+"\r\n\r\n"+
 		`{"suite":"b","passed":{"date":"2026-01-01"}}`)
 	require.NoError(t, l.expect("b a", "outdated"))

@@ -5,24 +5,14 @@ import "time"
 // suite is a set of tests that is too long to run for every change. `make e2e-NAME` runs it.
 type suite struct {
 	name string
-	// own has the folders and files whose change makes CI run the suite, as patterns of git. The files that define
-	// its tests in e2e belong to them.
+	// own has the folders and files that the suite tests, as patterns of git. After a change in them, the suite starts
+	// again instead of resuming. The files that define its tests in e2e belong to them.
 	own   string
 	setup []string // shell commands; they run again when the suite resumes
 	steps []step
 	// estimate is the time on two cores, until the record has one.
 	estimate time.Duration
-	when     occasion
 }
-
-// occasion says when CI runs an outdated suite.
-type occasion int
-
-const (
-	afterFirstPass occasion = iota // without a pass on record, only if there is time
-	fromTheStart                   // without a pass on record, too
-	byHand                         // never: it takes hours
-)
 
 // step is a shell command. Its name stands for it in the record of a suite that has begun.
 type step struct {
@@ -51,7 +41,7 @@ const (
 // table has all suites. `make e2e` runs the tests in e2e that no step with the name e2e selects.
 var table = []suite{
 	{
-		name: "ui", when: fromTheStart, estimate: 5 * time.Minute,
+		name: "ui", estimate: 5 * time.Minute,
 		own:   "website/ui website/console server/ui server/native server/console api scripts/ui-*",
 		setup: []string{build},
 		steps: []step{
@@ -59,7 +49,7 @@ var table = []suite{
 		},
 	},
 	{
-		name: "aws", when: fromTheStart, estimate: 7 * time.Minute,
+		name: "aws", estimate: 7 * time.Minute,
 		own: "server/aws server/compute server/network nomadlike/blob/objectstore nomadlike/entity/ec2s " +
 			"nomadlike/entity/objects examples/aws",
 		setup: []string{build, "scripts/deps/install aws"},
@@ -69,12 +59,12 @@ var table = []suite{
 		},
 	},
 	{
-		name: "libvirt", when: fromTheStart, estimate: 4 * time.Minute,
+		name: "libvirt", estimate: 4 * time.Minute,
 		own:   "drivers/libvirt plugins internal/nbd scripts/libvirtd scripts/guest-image",
 		steps: []step{{name: "driver", command: race + "./drivers/libvirt"}},
 	},
 	{
-		name: "services", when: fromTheStart, estimate: 15 * time.Minute,
+		name: "services", estimate: 15 * time.Minute,
 		own: "server/external server/identity server/image server/metadata server/network/names server/notification " +
 			"server/volume server/compute/neutron* server/compute/cinder* client/volume client/imagecache/rbd* " +
 			"internal/nbd nomadlike/entity/volumes command/agent/cinder.go command/agent/neutron.go " +
@@ -146,7 +136,7 @@ var table = []suite{
 		steps: []step{{name: "e2e", command: e2e, tests: "^TestWine"}},
 	},
 	{
-		name: "host", when: byHand, estimate: 2 * time.Hour,
+		name: "host", estimate: 2 * time.Hour,
 		own: "e2e/host packaging command/setup command/agent/hostcheck command/agent/firewall scripts/package " +
 			"scripts/release scripts/components scripts/host-image scripts/debian-guest",
 		setup: []string{
@@ -158,13 +148,13 @@ var table = []suite{
 		steps: []step{{name: "host", command: "go test ./e2e/host -tags e2e -count=1 -timeout 4h", tests: "^Test"}},
 	},
 	{
-		name: "soak", when: byHand, estimate: 80 * time.Minute,
+		name: "soak", estimate: 80 * time.Minute,
 		own:   "e2e/soak_*",
 		setup: []string{build},
 		steps: []step{{name: "e2e", command: e2e + "-v -timeout 24h", tests: "^TestSoak"}},
 	},
 	{
-		name: "long", when: byHand, estimate: 6 * time.Hour,
+		name: "long", estimate: 6 * time.Hour,
 		own: "sim nomadlike/consensus drivers/hyperv drivers/vmware scripts/arm64-guest",
 		setup: []string{build, "scripts/deps/install services", "scripts/deps/install aws",
 			"scripts/deps/install long", tickingGuest},

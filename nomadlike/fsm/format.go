@@ -49,8 +49,10 @@ const (
 	FormatLocality Format = 17
 	// FormatVersions adds versions and encryption of objects, entries of network ACLs, and more of Neutron's checks.
 	FormatVersions Format = 18
+	// FormatKeeping adds kept disks, and rules by which the cluster deletes no data that a user did not delete.
+	FormatKeeping Format = 19
 	// FormatCurrent is the newest format that this program can apply.
-	FormatCurrent = FormatVersions
+	FormatCurrent = FormatKeeping
 )
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.

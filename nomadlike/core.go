@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -45,6 +46,8 @@ type Core interface {
 	// Health returns nil if this server can answer requests now, otherwise a reason that anybody may
 	// see.
 	Health(ctx context.Context) error
+	// WallClock returns this server's clock, for work that deletes or schedules by time.
+	WallClock() *clock.Guard
 	// Events returns the stream of committed changes that this server has applied.
 	Events() *event.Broker
 	// Blobs returns the store of image data.

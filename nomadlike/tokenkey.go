@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -25,10 +26,12 @@ func NewTokenKey(now structs.Time) identities.TokenKey {
 // RotateTokenKeys returns the change to the token keys that the leader should propose now, or nil
 // if there is none. ttl is the maximum lifetime of a token. A key is added if the newest is older
 // than ttl. A key is removed when its successor has been signing for ttl, because none of its
-// tokens is valid any more.
+// tokens is valid any more. Keys that a wrong clock has dated in the future do not count.
 func RotateTokenKeys(keys []*identities.TokenKey, now structs.Time,
 	ttl time.Duration) *identities.TokenKeyRotateRequest {
-	keys = TokenKeysByAge(keys)
+	keys = slices.DeleteFunc(TokenKeysByAge(keys), func(k *identities.TokenKey) bool {
+		return k.CreatedAt.Sub(now) > clock.MaxStep
+	})
 	if n := len(keys); n > 0 && now.Sub(keys[n-1].CreatedAt) < ttl {
 		return nil
 	}

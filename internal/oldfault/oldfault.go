@@ -15,4 +15,5 @@ const (
 	GroupsMissMoves  Fault = "groups-miss-moves"  // a member of a server group counts on one host while it moves
 	DestroysFirst    Fault = "destroys-first"     // a job stops or deletes a guest without trying its successor
 	RevertErases     Fault = "revert-erases"      // a revert replaces an instance whose disk has grown
+	TrustsAnyClock   Fault = "trusts-any-clock"   // deletions and schedules follow a clock that is wrong
 )

@@ -43,7 +43,11 @@ func (s *Server) ensureImplications(ctx context.Context) (func(), error) {
 
 // rotateTokenKeys adds and removes token keys as determined by nomadlike.RotateTokenKeys.
 func (s *Server) rotateTokenKeys(ctx context.Context) error {
-	req := nomadlike.RotateTokenKeys(slices.Collect(identities.TokenKeys(s.store.Snapshot())), now(), s.cfg.TokenTTL)
+	keys := slices.Collect(identities.TokenKeys(s.store.Snapshot()))
+	if _, ok := s.trustedTime(); !ok && len(keys) > 0 { // without a first key, nobody can log in
+		return nil
+	}
+	req := nomadlike.RotateTokenKeys(keys, s.wallTime(), s.cfg.TokenTTL)
 	if req == nil || regions.CopiesIdentities(s.store.Snapshot()) {
 		return nil
 	}
@@ -54,11 +58,12 @@ func (s *Server) rotateTokenKeys(ctx context.Context) error {
 // reclaim deletes the instances that were soft-deleted more than ReclaimAfter ago. From then on
 // they cannot be restored.
 func (s *Server) reclaim(ctx context.Context) error {
-	if s.cfg.ReclaimAfter == 0 {
+	at, ok := s.trustedTime()
+	if s.cfg.ReclaimAfter == 0 || !ok {
 		return nil
 	}
 	var errs []error
-	old := now().Add(-s.cfg.ReclaimAfter)
+	old := at.Add(-s.cfg.ReclaimAfter)
 	for ins := range instances.InstancesInState(s.store.Snapshot(), instances.VMSoftDeleted, "", structs.MaxTime) {
 		if ins.DeletedAt.IsZero() || ins.DeletedAt > old || ins.OperationID != "" {
 			continue
@@ -80,7 +85,8 @@ func (s *Server) offloadShelved(ctx context.Context) error {
 // that is above 0. It also repeats offloads that have failed.
 func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 	var errs []error
-	r, old := s.store.Snapshot(), now().Add(-after)
+	at, trusted := s.trustedTime()
+	r, old := s.store.Snapshot(), at.Add(-after)
 	for ins := range instances.InstancesInState(r, instances.VMShelved, "", structs.MaxTime) {
 		if ins.OperationID != "" {
 			continue
@@ -90,7 +96,7 @@ func (s *Server) offloadAfter(ctx context.Context, after time.Duration) error {
 		if c == nil || h == nil || h.Status == instances.HostDown && h.Fence == nil || !saved {
 			continue
 		}
-		expired := after > 0 && !ins.ShelvedAt.IsZero() && ins.ShelvedAt <= old
+		expired := trusted && after > 0 && !ins.ShelvedAt.IsZero() && ins.ShelvedAt <= old
 		if failed := c.Presence == instances.Uncertain; !expired && !failed {
 			continue
 		}

@@ -41,7 +41,8 @@ type member struct {
 	dir        string
 	expect     int
 	addr       string
-	gossipAddr string // "" is a new one at each start
+	gossipAddr string       // "" is a new one at each start
+	skew       atomic.Int64 // the error of its wall clock
 	*Server
 	rpc    *rpc.Server
 	pool   *rpc.Pool
@@ -148,6 +149,7 @@ func (m *member) startWith(o options, join []string) {
 		KeepFinished: cmp.Or(o.keep, time.Hour),
 		KeepDeleted:  o.keepDeleted, ReclaimAfter: o.reclaim, OffloadAfter: o.offload, ImageCopies: o.copies,
 		CheckImage:  o.checkImage,
+		WallClock:   func() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) },
 		ImageVerify: o.verify, Duties: duties, Raft: o.raft, Logger: testLogger(m.t)}, m.rpc, m.pool)
 	require.NoError(m.t, err)
 	go m.rpc.Serve()

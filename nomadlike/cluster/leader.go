@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/event"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -84,6 +85,9 @@ type Lead struct{ asLeader }
 // Stale returns the present state of this server. It includes everything that was committed before
 // the server became the leader.
 func (l Lead) Stale() state.Reader { return l.s.Stale() }
+
+// WallClock returns the clock of this server.
+func (l Lead) WallClock() *clock.Guard { return l.s.clock }
 
 // Events returns the change stream.
 func (l Lead) Events() *event.Broker { return l.s.Events() }

@@ -83,7 +83,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(metricLeader, gauges.OneIf(s.isEstablished()))
 	gauge(metricDisk, gauges.OneIf(s.node.DiskError() != nil))
 	gauge(metricHealthy, gauges.OneIf(s.condition() == nil))
-	gauge(metricClock, time.Duration(s.clockOffset.Load()).Seconds())
+	gauge(metricClock, s.clock.Status().Offset.Seconds())
 	if at := s.node.LastContact(); !s.node.IsLeader() && !at.IsZero() {
 		gauge(metricContact, time.Since(at).Seconds())
 	}

@@ -95,14 +95,14 @@ func (s *Server) startReaper(ctx context.Context) (func(), error) {
 //
 // Its cost depends on the deleted instances and the records to delete, not on the size of the cloud.
 func (s *Server) reap(ctx context.Context) error {
-	at := now()
+	at, _ := s.trustedTime() // during a hold nothing is old, and only the limits on numbers apply
 	if err := s.expireConsoleTokens(ctx, s.store.Snapshot(), at); err != nil {
 		return err
 	}
 	grown, r := s.grown.take(s.store.Snapshot)
 	old := at.Add(-s.cfg.KeepFinished)
 	kept := old
-	if s.cfg.KeepDeleted != nil {
+	if s.cfg.KeepDeleted != nil && at != 0 {
 		kept = min(old, s.cfg.KeepDeleted(r, at))
 	}
 	var list reapList

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/broker"
@@ -118,6 +119,8 @@ type Config struct {
 	ManualEvacuation bool
 	// Fences has the fence agents of hosts.
 	Fences fence.Devices
+	// WallClock is the clock that the server's clock.Guard reads; nil is time.Now.
+	WallClock func() time.Time
 	// Duties are additional jobs of the leader. They start after its own.
 	Duties []Duty
 	Raft   consensus.Tuning
@@ -167,8 +170,8 @@ type Server struct {
 	current atomic.Bool // the last read has succeeded
 	stalls  stalls
 
-	tooFewDisks atomic.Bool  // see watchPeers
-	clockOffset atomic.Int64 // see noteClock
+	tooFewDisks atomic.Bool // see watchPeers
+	clock       *clock.Guard
 
 	usedFormat atomic.Uint32 // see format
 	identities identityLease
@@ -195,6 +198,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 		events: event.NewBroker(nomadlike.EventConfig()), rpc: r, pool: pool, withoutDuties: make(chan func())}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.duties = duty.Runner{Logger: s.logger, PassPanics: cfg.Raft.Storage != nil}
+	s.clock = newClock(cfg)
 	s.repeats = semaphore.NewWeighted(allRepeats)
 	s.checks.pending = make(chan state.Reader, 1)
 	s.identities.granted = map[string]time.Time{}
@@ -260,6 +264,7 @@ func (s *Server) Start(g *gossip.Pool) {
 	s.goRun(s.probeLeader)
 	s.goRun(s.watchPeers)
 	s.goRun(s.runStateChecks)
+	s.goDuty("clock", s.recordClock)
 	if len(s.cfg.Raft.SkipEntries) > 0 {
 		s.goDuty("skipped-entries", s.dropSkipped)
 	}

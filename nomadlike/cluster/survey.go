@@ -34,13 +34,13 @@ func (s *Server) Survey(ctx context.Context) []nomadlike.PeerStatus {
 			continue
 		}
 		wg.Go(func() {
-			sent := now()
+			sent := s.wallTime()
 			r, err := s.identify(ctx, p.Addr)
 			if err != nil {
 				return
 			}
 			if r.ID == p.ID {
-				all[i].Answer, all[i].ClockAhead = r, clockAhead(r.Clock, sent, now())
+				all[i].Answer, all[i].ClockAhead = r, clockAhead(r.Clock, sent, s.wallTime())
 			} else {
 				all[i].Successor = r.ID
 			}
@@ -64,12 +64,7 @@ func (s *Server) watchPeers(ctx context.Context) {
 		all := s.quickSurvey(ctx)
 		good, bad, quorum := countDisks(all)
 		s.tooFewDisks.Store(bad > 0 && good < quorum)
-		// A server that gets no answers learns nothing about its clock.
-		if len(all) < 2 || slices.ContainsFunc(all, func(p nomadlike.PeerStatus) bool {
-			return p.ID != s.cfg.ID && p.Answer != nil
-		}) {
-			s.noteClock(clockOffset(all))
-		}
+		s.compareClocks(all)
 	}
 }
 
@@ -107,7 +102,10 @@ func (s *Server) identity() *structs.ServerIdentity {
 	if check := s.checks.newest.Load(); check != nil {
 		id.Check = *check
 	}
-	id.BadDisk, id.Clock = s.node.DiskError() != nil, now()
+	id.BadDisk = s.node.DiskError() != nil
+	wall := s.clock.Status()
+	id.Clock, id.ClockWitness = structs.TimeOf(wall.Now), wall.Witness
+	id.ClockStep, id.ClockHold = wall.Step, wall.Left
 	if err := s.condition(); err != nil {
 		id.Problem = err.Error()
 	}
@@ -133,7 +131,7 @@ func (s *Server) startSurveys(ctx context.Context) (func(), error) {
 		}
 		absent = absent.after(all, time.Now())
 		return errors.Join(s.raiseFormat(ctx, all), s.ensureRootKey(ctx, all), s.removeDeadServer(all, absent),
-			s.yieldIfUnreachable(all), s.joinSuccessors(all))
+			s.yieldIfUnreachable(all), s.yieldIfClockWrong(all), s.joinSuccessors(all))
 	})(ctx)
 }
 

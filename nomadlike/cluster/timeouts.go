@@ -36,11 +36,12 @@ func (s *Server) endRescues(ctx context.Context, timeout time.Duration) error {
 // that is 0. Locks do not prevent it. reason has a %s for the limit.
 func (s *Server) endState(ctx context.Context, vm instances.VMState, limit time.Duration,
 	kind instances.OperationKind, reason string, since func(*instances.Instance) structs.Time) error {
-	if limit == 0 {
+	at, ok := s.trustedTime()
+	if limit == 0 || !ok {
 		return nil
 	}
 	var errs []error
-	r, old := s.store.Snapshot(), now().Add(-limit)
+	r, old := s.store.Snapshot(), at.Add(-limit)
 	for ins := range instances.InstancesInState(r, vm, "", structs.MaxTime) {
 		h := instances.GetHost(r, ins.HostID)
 		if ins.OperationID != "" || h == nil || h.Status != instances.HostUp || since(ins) > old {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -32,6 +33,7 @@ type Core struct {
 	Moving    func(m *instances.Migration) (*instances.MigrationProgress, error)
 	Hold      func(op *instances.Operation) bool // Drive leaves the operations alone for which Hold returns true
 	Clock     func() time.Time                   // default time.Now
+	Guard     *clock.Guard                       // the result of WallClock; the default trusts Clock
 	Info      nomadlike.ClusterInfo
 	Agents    []nomadlike.Member
 	HostCalls HostCalls
@@ -213,6 +215,14 @@ func (c *Core) Time() time.Time {
 		return c.Clock()
 	}
 	return time.Now()
+}
+
+// WallClock implements nomadlike.Core.
+func (c *Core) WallClock() *clock.Guard {
+	if c.Guard != nil {
+		return c.Guard
+	}
+	return clock.Trusting(c.Time)
 }
 
 // Drive runs all operations to their end, except those for which Hold returns true. Instances go to

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -21,6 +22,8 @@ type Lead interface {
 	fsm.Proposer
 	// Stale returns a state with everything that was committed before the server became the leader.
 	Stale() state.Reader
+	// WallClock returns the leader's clock, for work that deletes or schedules by time.
+	WallClock() *clock.Guard
 }
 
 // ErrPanic is the result of work that has panicked. Users may see it, so it has no details.

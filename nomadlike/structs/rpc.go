@@ -75,6 +75,10 @@ type ServerIdentity struct {
 	BadDisk bool `codec:"disk,omitempty"`
 	// Clock is the time of the answer, or 0 if the server's program is too old to report it.
 	Clock Time `codec:"clock,omitempty"`
+	// ClockStep, ClockHold and ClockWitness are Step, Left and Witness of its clock.Status.
+	ClockStep    time.Duration `codec:"step,omitempty"`
+	ClockHold    time.Duration `codec:"hold,omitempty"`
+	ClockWitness bool          `codec:"witness,omitempty"`
 	// FailingDuties and Expiring are also empty if the server's program is too old to report them.
 	FailingDuties []FailingDuty         `codec:"duties,omitempty"`
 	Expiring      []ExpiringCertificate `codec:"certs,omitempty"`

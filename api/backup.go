@@ -34,6 +34,10 @@ type Backup struct {
 	VerifiedAt Time `json:"verified_at"`
 	// UpkeepError says why the last verification or deletion among the source's backups has failed.
 	UpkeepError string `json:"upkeep_error"`
+	// LeftOut names the disks of the instance that the backup lacks: ephemeral disks, and volumes by id.
+	LeftOut []string `json:"left_out,omitempty"`
+	// Kept says why the backup does not expire, if its instance has lost its disks since.
+	Kept string `json:"kept,omitempty"`
 }
 
 // BackupRequest asks for a backup.
@@ -88,9 +92,12 @@ type BackupPolicySpec struct {
 	Cron        string     `json:"cron"`
 	TimeZone    string     `json:"time_zone,omitempty"` // "" is UTC
 	Keep        BackupKeep `json:"keep"`
-	Target      string     `json:"target,omitempty"`       // "" is the default
+	Target      string     `json:"target,omitempty"`       // "" follows the default
 	Tag         string     `json:"tag,omitempty"`          // selects instances; "" selects all
 	AllProjects bool       `json:"all_projects,omitempty"` // also the cloud and detached volumes; for administrators
+	// Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give those of
+	// hosts and projects.
+	Exclude []string `json:"exclude,omitempty"`
 }
 
 // BackupPolicy is a policy with the state of its instances.
@@ -107,6 +114,13 @@ type BackupPolicy struct {
 	Overdue int `json:"overdue"` // instances, volumes, and the cloud
 	// OverdueInstances has up to 100 of them. Only administrators see those of other projects.
 	OverdueInstances []OverdueInstance `json:"overdue_instances"`
+	// Skipped counts the sources that are due and cannot be backed up, and SkippedInstances has up to 100 of them.
+	Skipped          int               `json:"skipped"`
+	SkippedInstances []OverdueInstance `json:"skipped_instances,omitempty"`
+	// Expiring and Dropped are only in the answer to a change. They count the backups that will expire because of it,
+	// and the instances and volumes that the policy has ceased to cover.
+	Expiring int `json:"expiring,omitempty"`
+	Dropped  int `json:"dropped,omitempty"`
 }
 
 // OverdueInstance is an instance, or another source, whose backup has failed or is late.

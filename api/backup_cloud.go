@@ -9,7 +9,8 @@ import (
 type CloudRestoreRequest struct {
 	At     Time   `json:"at,omitzero"`      // the newest backup up to this time; zero is the newest one
 	Target string `json:"target,omitempty"` // "" is any that the server has
-	// AllowDamaged accepts a backup in which the data of images or objects is damaged.
+	// AllowDamaged accepts a backup in which the data of images or objects is damaged. Only a cluster that
+	// needs Replace needs it.
 	AllowDamaged bool `json:"allow_damaged,omitempty"`
 	// Replace accepts that the cluster has instances, volumes or buckets, and loses all changes since the backup.
 	Replace bool `json:"replace,omitempty"`
@@ -23,6 +24,10 @@ type CloudRestore struct {
 	Instances int    `json:"instances"`
 	Files     int    `json:"files"`   // of images and objects, which the servers lacked
 	Missing   int    `json:"missing"` // such files that the backup lacks, or has with damage
+	// Running counts the operations that ran at the time of the backup. Most of them have failed.
+	Running int `json:"running_operations"`
+	// Damaged describes up to 100 backups and files that the restore has passed over.
+	Damaged []string `json:"damaged,omitempty"`
 }
 
 // RestoreCloud replaces the cluster's state, and brings its images and objects back. It returns at the end, which
@@ -31,6 +36,16 @@ func (c *Client) RestoreCloud(ctx context.Context, req CloudRestoreRequest, o Re
 	err error) {
 	err = c.exchange(ctx, http.MethodPost, "/v1/operator/backup/restore", o.query(), req, &r)
 	return r, err
+}
+
+// TakeOver makes a restored cloud the writer of its backup targets, image buckets and shared volume stores. Any other
+// copy of the cluster can then make no backups.
+func (c *Client) TakeOver(ctx context.Context) error {
+	response, err := c.do(ctx, http.MethodPost, "/v1/operator/take-over", nil, nil)
+	if err != nil {
+		return err
+	}
+	return response.Body.Close()
 }
 
 // LostRestoreRequest asks for the next step in the restore of all that was on fenced hosts.

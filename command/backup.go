@@ -27,6 +27,8 @@ type backupView struct {
 	Data        size     `json:"data_bytes" column:"Data"`
 	Policy      string   `json:"policy" column:"Policy"`
 	Target      string   `json:"target" column:"Target"`
+	Kept        string   `json:"kept"`
+	LeftOut     []string `json:"left_out"`
 	SourceID    string   `json:"source_id"`
 	InstanceID  string   `json:"instance_id"`
 	Instance    string   `json:"instance_name"`
@@ -114,6 +116,9 @@ func backupCreateCommand() *definition {
 		if err != nil {
 			return err
 		}
+		if len(view.LeftOut) > 0 {
+			q.notef("Note: the backup leaves out %s.", printable(joined(view.LeftOut)))
+		}
 		return q.print(view, func(w io.Writer) { _, _ = fmt.Fprintf(w, "%s  %s\n", view.ID, printable(view.Instance)) })
 	})
 }
@@ -148,6 +153,11 @@ func backupListCommand() *definition {
 			items = backupsOf(items, q.args[0], id)
 			if err != nil && len(items) == 0 { // otherwise it was deleted
 				return err
+			}
+		}
+		for _, item := range items {
+			if why := item.text("kept"); why != "" {
+				defer q.notef("Note: %s of %s is %s.", item.text("id"), printable(item.text("source_name")), why)
 			}
 		}
 		return printList[backupView](q.session, items)

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -31,6 +32,7 @@ type backupPolicyView struct {
 	TimeZone    string     `json:"time_zone"`
 	Tag         string     `json:"tag"`
 	AllProjects bool       `json:"all_projects"`
+	Exclude     []string   `json:"exclude"`
 }
 
 func init() {
@@ -93,7 +95,8 @@ func backupPolicySetCommand() *definition {
 		min: 1, max: 1, synopsis: "Create or replace a backup policy", output: true, required: []string{"cron", "keep"},
 		prose: "Backs up the instances of the project on a schedule. Of each instance it keeps the newest backup " +
 			"of so many days, weeks and months, and deletes its other ones. A smaller -keep also applies to the " +
-			"backups that the policy has already.",
+			"backups that the policy has already. The command says how many backups a change expires, and how many " +
+			"instances it drops. Without -target the policy follows the default target.",
 		flags: func(set *flag.FlagSet) {
 			set.StringVar(&spec.Cron, "cron", "", "Minute, hour, day, month and weekday as a `CRON` expression, such "+
 				"as '0 2 * * *'")
@@ -103,12 +106,26 @@ func backupPolicySetCommand() *definition {
 			set.StringVar(&spec.Tag, "tag", "", "Back up only the instances with this `TAG`")
 			set.BoolVar(&spec.AllProjects, "all-projects", false, "Back up the instances of all projects, the volumes "+
 				"that no guest uses, and the cloud's state with its images and objects; for administrators")
+			set.Var((*texts)(&spec.Exclude), "exclude", "Leave out the instance with this `NAME|ID`, or the volume, host "+
+				"or project with this id. Repeatable")
 			targetFlag(set, &spec.Target)
 		},
 	}, func(ctx context.Context, q *request) error {
+		for i, asked := range spec.Exclude {
+			if id, err := q.idOf(ctx, instanceResource, asked); err == nil { // the server checks the others
+				spec.Exclude[i] = id
+			}
+		}
 		p, err := q.connection.native.SetBackupPolicy(ctx, q.args[0], spec)
 		if err != nil {
 			return err
+		}
+		if p.Expiring > 0 {
+			q.notef("Warning: this change expires %s within 15 minutes.", count(p.Expiring, "backup"))
+		}
+		if p.Dropped > 0 {
+			q.notef("Warning: this change ends the backups of %d instances or volumes. Their old backups stay.",
+				p.Dropped)
 		}
 		return q.print(p, func(w io.Writer) {
 			_, _ = fmt.Fprintf(w, "%s  %s, next run %s\n", p.Name, sourcesOf(p), moment(p.NextRun.Time))
@@ -126,8 +143,13 @@ func sourcesOf(p api.BackupPolicy) string {
 }
 
 func printOverdue(w io.Writer, p api.BackupPolicy) {
-	rows := [][]string{{"Overdue", "ID", "Name", "Last backup", "Reason"}}
-	for _, o := range p.OverdueInstances {
+	printSources(w, "Overdue", p.OverdueInstances)
+	printSources(w, "Skipped", p.SkippedInstances)
+}
+
+func printSources(w io.Writer, title string, all []api.OverdueInstance) {
+	rows := [][]string{{title, "ID", "Name", "Last backup", "Reason"}}
+	for _, o := range all {
 		rows = append(rows, []string{o.Kind, o.ID, o.Name, cmp.Or(moment(o.LastBackup.Time), "never"), o.Reason})
 	}
 	if len(rows) > 1 {
@@ -141,7 +163,7 @@ func backupPolicyRunCommand() *definition {
 	return backupPolicyResource.command(definition{name: "run", usage: "[options] ID|NAME", min: 1, max: 1,
 		synopsis: "Make the backups of a policy at once", output: true,
 		prose: "Makes all backups of a policy as at a time of its schedule, and waits for them. It fails if one " +
-			"does. They count for -keep like the others.",
+			"does, or if it makes none. They count for -keep like the others.",
 		flags: func(set *flag.FlagSet) { detachFlag(set, &detach) },
 	}, func(ctx context.Context, q *request) error {
 		id, err := q.idOf(ctx, backupPolicyResource, q.args[0])
@@ -155,15 +177,19 @@ func backupPolicyRunCommand() *definition {
 		if err != nil {
 			return err
 		}
-		failed := !detach && p.Overdue > 0
 		err = q.print(p, func(w io.Writer) {
 			_, _ = fmt.Fprintf(w, "%s  %s\n", p.Name, sourcesOf(p))
 			printOverdue(w, p)
 		})
-		if err == nil && failed {
+		switch {
+		case err != nil:
+			return err
+		case !p.AllProjects && p.Instances == p.Skipped:
+			return errors.New("the policy has made no backup: it covers no instance that can be backed up")
+		case !detach && p.Overdue > 0:
 			return fmt.Errorf("%d of the backups have failed; the policy tries them again", p.Overdue)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -191,7 +217,8 @@ func showBackupPolicy(ctx context.Context, q *request) error {
 		}
 		return q.print(p, func(w io.Writer) {
 			details(w, [][2]string{{"Name", p.Name}, {"ID", p.ID}, {"Cron", p.Cron}, {"Time zone", p.TimeZone},
-				{"Keep", backupKeep(p.Keep).String()}, {"Target", p.Target}, {"Tag", p.Tag},
+				{"Keep", backupKeep(p.Keep).String()}, {"Target", cmp.Or(p.Target, "the default")}, {"Tag", p.Tag},
+				{"Exclude", joined(p.Exclude)},
 				{"All projects", yesNo(p.AllProjects)}, {"Next run", moment(p.NextRun.Time)},
 				{"Instances", strconv.Itoa(p.Instances)}, {"Volumes", strconv.Itoa(p.Volumes)},
 				{"Pending", strconv.Itoa(p.Pending)}, {"Overdue", strconv.Itoa(p.Overdue)}})

@@ -33,7 +33,7 @@ func init() {
 				atFlag(set, &c.req.At.Time)
 				set.StringVar(&c.req.Target, "target", "", "Read only the target with this `NAME`")
 				set.BoolVar(&c.req.AllowDamaged, "allow-damaged", false,
-					"Restore it even if the data of some images or objects in it is damaged")
+					"Replace a cluster that is in use even if the data of some images or objects in the backup is damaged")
 				set.BoolVar(&c.req.Replace, "replace", false,
 					"Restore it even if the cluster is in use, which loses all changes since the backup")
 				restoreFlags(set, &c.options)
@@ -73,9 +73,22 @@ func (c *cloudRestore) run(ctx context.Context, s *session, _ []string) error {
 		s.notef("Warning: the backup lacks %s of images or objects. `kilonova operator lost-objects` lists the objects.",
 			count(r.Missing, "file"))
 	}
+	noteDamaged(s, r.Damaged)
+	if r.Running > 0 {
+		s.notef("Warning: the backup has %s, most of which have failed. `kilonova status` lists their instances.",
+			count(r.Running, "running operation"))
+	}
 	s.notef("Users and passwords are those of the backup: log in again.")
+	s.notef(takeOverNote)
 	return s.print(r, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored the cloud of %s with %s, and wrote %s of images and objects.\n",
 			moment(r.CreatedAt.Time), count(r.Instances, "instance"), count(r.Files, "file"))
 	})
+}
+
+// noteDamaged lists what a command has passed over in a backup target.
+func noteDamaged(s *session, damaged []string) {
+	for _, what := range damaged {
+		s.notef("Warning: damaged, and passed over: %s", printable(what))
+	}
 }

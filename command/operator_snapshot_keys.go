@@ -2,7 +2,9 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
+	"fmt"
 	"slices"
 	"time"
 
@@ -80,10 +82,19 @@ func (c *snapshotKeys) read(ctx context.Context, s *session, conf *config.Config
 		return nil, err
 	}
 	defer from.Close()
-	folder, m, err := target.FindCloud(ctx, []*target.Target{from}, c.at)
+	var keys map[string][]byte
+	found, skipped, err := target.FindCloud(ctx, []*target.Target{from}, c.at, func(b target.CloudBackup) (err error) {
+		keys, err = b.Folder.ReadKeys(ctx, b.Manifest)
+		return err
+	})
+	if errors.Is(err, target.ErrDamaged) {
+		return nil, fmt.Errorf("%w; start the server without the old keys, and run `kilonova operator backup restore`", err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	s.notef("Reading the backup of region %s from %s.", printable(m.Cloud.Region), moment(m.CreatedAt))
-	return folder.ReadKeys(ctx, m)
+	noteDamaged(s, skipped)
+	s.notef("Reading the backup of region %s from %s.", printable(found.Manifest.Cloud.Region),
+		moment(found.Manifest.CreatedAt))
+	return keys, nil
 }

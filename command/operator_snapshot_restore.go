@@ -45,6 +45,7 @@ func init() {
 					return err
 				}
 				s.notef("Restored: the cluster has the state of %s at log index %d.", args[0], index)
+				s.notef(takeOverNote)
 				return nil
 			},
 		}

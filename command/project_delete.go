@@ -18,7 +18,8 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
-// A purge gives up when nothing has gone for purgeStall while hosts are deleting, and else for purgeRefusal.
+// A purge gives up when nothing has gone for purgeStall while hosts are deleting, and else for purgeRefusal. It waits
+// for backups as long as a server removes their data, which reports its own failure.
 const (
 	purgeStall   = 5 * time.Minute
 	purgeRefusal = 5 * time.Second
@@ -171,7 +172,8 @@ func (q *request) purge(ctx context.Context, project string, skipped []api.Regio
 		if count != before {
 			before, changed = count, time.Now()
 		}
-		if time.Since(changed) > pick(slices.ContainsFunc(left.Groups, awaitsHost), purgeStall, purgeRefusal) {
+		patience := pick(slices.ContainsFunc(left.Groups, awaitsHost), purgeStall, purgeRefusal)
+		if time.Since(changed) > patience && !slices.ContainsFunc(left.Groups, awaitsPrune) {
 			return fmt.Errorf("the purge cannot remove these (want their causes fixed, and the same command again):\n%s",
 				indent(strings.Join(obstacles(left), "\n")))
 		}
@@ -184,8 +186,13 @@ func (q *request) purge(ctx context.Context, project string, skipped []api.Regio
 }
 
 func awaitsHost(g api.ResourceGroup) bool {
-	return isOneOf(g.Kind, "instance|orphan|volume|volume-snapshot") &&
+	return isOneOf(g.Kind, "instance|orphan|volume|volume-snapshot|volume-group|volume-group-snapshot") &&
 		slices.ContainsFunc(g.Resources, func(r api.Resource) bool { return r.Reason == "" })
+}
+
+// awaitsPrune reports whether backups are being deleted, and none of them has failed to.
+func awaitsPrune(g api.ResourceGroup) bool {
+	return g.Kind == "backup" && !slices.ContainsFunc(g.Resources, func(r api.Resource) bool { return r.Reason != "" })
 }
 
 func obstacles(left api.Inventory) (lines []string) {
@@ -194,7 +201,8 @@ func obstacles(left api.Inventory) (lines []string) {
 	}
 	for _, g := range left.Groups {
 		for _, r := range g.Resources {
-			reason := cmp.Or(r.Reason, pick(awaitsHost(g), "its host has not deleted it yet", "it is in use"))
+			waiting := pick(g.Kind == "backup", "its data is being removed", "it is in use")
+			reason := cmp.Or(r.Reason, pick(awaitsHost(g), "its host has not deleted it yet", waiting))
 			lines = append(lines, printable(fmt.Sprintf("%s %s in %s: %s", g.Kind, r.ID, g.Region, reason)))
 		}
 	}

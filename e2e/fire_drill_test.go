@@ -164,7 +164,11 @@ func (d *drill) restore(hosts ...*agent) (out string) {
 		d.step(strings.ReplaceAll(fence, "host-1", a.name))
 	}
 	out = d.step(d.take())
-	remove, run, _ := strings.Cut(d.take(), "\n")
+	_, err := d.try(first, "kilonova backup policy run cloud")
+	require.ErrorContains(d.t, err, "operator take-over")
+	takeOver, rest, _ := strings.Cut(d.take(), "\n")
+	d.step(takeOver + "\n")
+	remove, run, _ := strings.Cut(rest, "\n")
 	for _, a := range old {
 		d.step(strings.ReplaceAll(remove, "host-1", a.name) + "\n")
 	}

@@ -51,7 +51,7 @@ func TestInstanceBackups(t *testing.T) {
 	f.line("flavor create -vcpus 1 -memory 64 -disk 2 small")
 	f.line("instance run -flavor small -image test -network none web")
 	f.line("backup policy set -cron @daily -keep daily=7,Weekly=4 nightly")
-	require.Regexp(t, `nightly +@daily +daily=7,weekly=4 +local-server-3 +1 +0`, f.line("backup policy list"))
+	require.Regexp(t, `nightly +@daily +daily=7,weekly=4 +- +1 +0`, f.line("backup policy list"))
 
 	first := f.line("backup create -t {{.id}} web")
 	require.Regexp(t, first+` +instance +web .* available +4.0 MiB`, f.line("backup list web"))

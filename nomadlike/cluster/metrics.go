@@ -7,12 +7,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // The metrics of a server. Those of the state are the same on all servers. Those of the broker, the
@@ -146,7 +148,7 @@ func (c collector) collectState(gauge func(*prometheus.Desc, float64, ...string)
 		pending++
 	}
 	gauge(metricPending, float64(pending))
-	gauge(metricBackup, backups.Last(r).Sub(0).Seconds())
+	gauge(metricBackup, backups.Last(r, structs.TimeOf(time.Now().Add(clock.MaxStep))).Sub(0).Seconds())
 }
 
 func collectVolumes(r state.Reader, gauge func(*prometheus.Desc, float64, ...string)) {

@@ -90,11 +90,14 @@ func (s *Service) awaitPrune(ctx context.Context, id structs.InstanceBackupID) (
 func (s *Service) writeCloud(ctx context.Context, rd state.Reader, t *target.Target, b *backups.Backup,
 	w *cloudWriter) error {
 	m, own := newManifest(b), cloudSource(rd)
-	m.CreatedAt, m.Consistency = s.Now().UTC(), "frozen"
+	m.Consistency = "frozen"
+	if now, ok := s.core.WallClock().Trusted(); ok { // with a wrong date, the leader would begin the next run at once
+		m.CreatedAt = now.UTC()
+	}
 	m.Cloud = &target.Cloud{ClusterID: own.ID, Region: own.Name, Version: s.Cloud.Version}
 	// The state in a backup has its own run as under way, so a restored cloud comes here again.
 	if _, err := w.folder.Manifest(ctx, m.ID); err == nil {
-		return s.scanFolder(ctx, t, b.Key)
+		return (&targetScan{Service: s, target: t, readOnly: backups.AwaitsTakeOver(rd)}).folder(ctx, b.Key)
 	}
 	if err := s.claim(ctx, t); err != nil {
 		return err

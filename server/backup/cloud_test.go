@@ -57,7 +57,7 @@ func newWholeCloud(t *testing.T) *cloud {
 	propose(c, images.ImageUpsert, &images.ImageUpsertRequest{Image: *img})
 	p := nightly
 	p.AllProjects = true
-	require.NoError(t, c.SetPolicy(c.ctx, root, p))
+	require.NoError(t, c.setPolicy(root, p))
 	return c
 }
 
@@ -139,9 +139,11 @@ func TestCloudComesBackFromItsTarget(t *testing.T) {
 	require.Equal(t, backups.Available, fresh.record(second.ID).Status, "a backup that is newer than the state")
 	require.False(t, backups.HoldsData(fresh.core.Stale()), "the state has its own run as under way")
 
-	folder, m, err := target.FindCloud(c.ctx, fresh.Targets.Own, time.Time{})
-	require.NoError(t, err)
-	keys, err := folder.ReadKeys(c.ctx, m)
+	var keys map[string][]byte
+	_, _, err = target.FindCloud(c.ctx, fresh.Targets.Own, time.Time{}, func(b target.CloudBackup) (err error) {
+		keys, err = b.Folder.ReadKeys(c.ctx, b.Manifest)
+		return err
+	})
 	require.NoError(t, err)
 	require.Equal(t, map[string][]byte{"ca": {}, "root-key": []byte("key")}, keys)
 }
@@ -166,6 +168,41 @@ func TestCloudGoesOnWithoutLostAndDamagedFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, r.Missing)
 	c.requireObject(kept, []byte("kept"))
+}
+
+func TestEmptyCloudRestoresAllThatIsWhole(t *testing.T) {
+	c := newWholeCloud(t)
+	p := nightly
+	p.AllProjects, p.Keep = true, backups.Keep{Last: 9}
+	require.NoError(t, c.setPolicy(root, p))
+	oldest := c.saveAll()
+	c.clock = c.clock.Add(300 * day)
+	c.saveAll() // with a wrong date
+	c.clock = c.clock.Add(-300 * day)
+	id := c.boot()
+	b := c.backUp(id, "data")
+	require.NoError(t, c.compute.Reboot(c.ctx, alice, id, true))
+	wanted := c.saveAll()
+	before := c.cloudChunks()
+	c.saveAll()
+	for _, chunk := range c.cloudChunks() {
+		if !slices.Contains(before, chunk) { // the state of the newest backup
+			require.NoError(t, os.Truncate(chunk, 0))
+		}
+	}
+	require.NoError(t, os.Truncate(filepath.Join(c.dir, "clouds", oldest.SourceID, "manifests", string(oldest.ID)), 0))
+	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "instances", string(id), "manifests", "newer"), nil, 0o600))
+
+	fresh := cloudAt(t, target.Options{Name: "store", Dir: c.dir})
+	r, err := fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, func(info *statefile.Info, _ []byte) error {
+		require.Zero(t, info.Running)
+		return nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, string(wanted.ID), r.BackupID)
+	require.Equal(t, 1, r.Running)
+	require.Len(t, r.Damaged, 3)
+	require.Equal(t, backups.Available, fresh.record(b).Status)
 }
 
 func sizeOf(t *testing.T, path string) int64 {

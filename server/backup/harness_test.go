@@ -67,6 +67,7 @@ func newCloud(t *testing.T) *cloud {
 
 func cloudAt(t *testing.T, o target.Options) *cloud {
 	c := &cloud{t: t, ctx: t.Context(), core: coretest.New(), dir: o.Dir, clock: time.Now().UTC()}
+	c.core.Clock = func() time.Time { return c.clock }
 	c.core.Hold = func(op *instances.Operation) bool {
 		return op.Step == instances.StepSave || op.Step == instances.StepCheckBackup || op.Step == instances.StepFill
 	}
@@ -106,7 +107,7 @@ func (c *cloud) useTarget(o target.Options) {
 	t, err := target.New(o)
 	require.NoError(c.t, err)
 	c.Service = New(c.core, Options{Targets: &Targets{Own: []*target.Target{t}, Default: o.Name},
-		Now: func() time.Time { return c.clock }, Cloud: c.files})
+		Cloud: c.files})
 }
 
 func propose[Req, Resp any](c *cloud, command fsm.Command[Req, Resp], req *Req) Resp {
@@ -144,6 +145,11 @@ func (c *cloud) restoreState() {
 	c.core.Write(func(tx *state.Txn) { require.NoError(c.t, tx.Persist(&saved)) })
 	_, err := c.core.Restore(c.ctx, saved.Bytes())
 	require.NoError(c.t, err)
+}
+
+func (c *cloud) setPolicy(caller policy.Caller, p backups.Policy) error {
+	_, err := c.SetPolicy(c.ctx, caller, p)
+	return err
 }
 
 func (c *cloud) instance(id structs.InstanceID) *instances.Instance {

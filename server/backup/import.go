@@ -234,7 +234,11 @@ func importExpiry(rd state.Reader, ins *instances.Instance) time.Time {
 // KeepImports is the leader's duty that deletes idle imports.
 func KeepImports(ctx context.Context, l duty.Lead) {
 	duty.Loop{Every: time.Hour}.Run(ctx, func(*duty.Round) error {
-		return DeleteIdleImports(ctx, l, l.Stale(), time.Now())
+		now, ok := l.WallClock().Trusted()
+		if !ok {
+			return nil
+		}
+		return DeleteIdleImports(ctx, l, l.Stale(), now)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -20,7 +21,7 @@ const rootDisk = "root"
 
 var ephemeralDisks = []string{"ephemeral0", "ephemeral1"}
 
-// disksOf returns the disks that a backup of an instance has, the root disk first. Their sizes are those of the
+// disksOf returns the disks of an instance, the root disk first. Their sizes are those of the
 // records, which a local disk may exceed. Swap and config drive are left out, because hosts make them anew.
 func disksOf(rd state.Reader, ins *instances.Instance) (disks []target.Disk) {
 	local := func(name string, gib int64, bootIndex int) {
@@ -45,13 +46,53 @@ func disksOf(rd state.Reader, ins *instances.Instance) (disks []target.Disk) {
 	return disks
 }
 
-// disksIn returns the disks that a host reads for a new backup in a folder.
-func disksIn(rd state.Reader, k backups.Key) []target.Disk {
-	switch k.Kind {
-	case backups.KindInstance:
-		return disksOf(rd, instances.GetInstance(rd, structs.InstanceID(k.SourceID)))
+// excludeKey is the key in the metadata of an instance whose value lists the disks that its backups leave out.
+const excludeKey = "kilonova:backup_exclude"
+
+// disksIn returns the disks that a host reads for a new backup, and the names of those that it leaves out.
+func disksIn(rd state.Reader, b *backups.Backup) (disks []target.Disk, leftOut []string) {
+	switch b.Kind {
+	case backups.KindCloud:
+		return nil, nil
 	case backups.KindVolume:
-		return []target.Disk{detachedDisk(rd, volumes.GetVolume(rd, structs.VolumeID(k.SourceID)))}
+		return []target.Disk{detachedDisk(rd, volumes.GetVolume(rd, structs.VolumeID(b.SourceID)))}, nil
+	}
+	ins := instances.GetInstance(rd, structs.InstanceID(b.SourceID))
+	p := cmp.Or(backups.GetPolicy(rd, b.PolicyID), &backups.Policy{})
+	for _, d := range disksOf(rd, ins) {
+		v := volumes.GetVolume(rd, structs.VolumeID(d.Name))
+		shared := v != nil && v.Multiattach // other instances may write to it meanwhile
+		if d.BootIndex != 0 && (shared || p.Excludes(d.Name) || ownerExcludes(ins, d)) {
+			leftOut = append(leftOut, d.Name)
+		} else {
+			disks = append(disks, d)
+		}
+	}
+	return disks, leftOut
+}
+
+// ownerExcludes reports whether the metadata of an instance names a disk, as in "ephemeral0, vdc, scratch".
+func ownerExcludes(ins *instances.Instance, d target.Disk) bool {
+	for name := range strings.SplitSeq(ins.Metadata[excludeKey], ",") {
+		name = strings.TrimPrefix(strings.TrimSpace(name), "/dev/")
+		isVolumeName := d.Volume != nil && name == d.Volume.Name
+		if name != "" && (name == d.Name || name == d.Device || isVolumeName) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkSize refuses a backup whose list of chunks would not fit into a message.
+func checkSize(rd state.Reader, b *backups.Backup) error {
+	disks, _ := disksIn(rd, b)
+	var size int64
+	for _, d := range disks {
+		size += d.Size
+	}
+	if len(disks) > backups.MaxDisks || size > backups.MaxBytes {
+		return conflict("%s has %d disks with %d GiB (want at most %d with %d GiB for a backup)", b.Source(),
+			len(disks), size>>30, backups.MaxDisks, backups.MaxBytes>>30)
 	}
 	return nil
 }
@@ -120,14 +161,15 @@ func instanceOf(rd state.Reader, ins *instances.Instance) target.Instance {
 
 func newManifest(b *backups.Backup) *target.Manifest {
 	return &target.Manifest{ID: string(b.ID), CreatedAt: b.CreatedAt.Time().UTC(), PolicyID: b.PolicyID,
-		PolicyName: b.PolicyName}
+		PolicyName: b.PolicyName, AllProjects: b.AllProjects, Sequence: b.Sequence}
 }
 
 // manifestOf describes what a host has read. The source has the same devices as at that moment, because their
 // change cancels the backup.
 func manifestOf(rd state.Reader, b *backups.Backup, result *backups.Result) (*target.Manifest, error) {
 	m := newManifest(b)
-	m.Consistency, m.Disks = consistencyOf(result), disksIn(rd, b.Key)
+	m.Consistency = consistencyOf(result)
+	m.Disks, m.LeftOut = disksIn(rd, b)
 	if b.Kind == backups.KindVolume {
 		m.Volume = &target.DetachedVolume{ID: b.SourceID, ProjectID: string(b.ProjectID)}
 	} else {
@@ -164,8 +206,9 @@ func consistencyOf(result *backups.Result) string {
 func recordOf(m *target.Manifest) backups.Backup {
 	size, data := m.Size()
 	b := backups.Backup{ID: structs.InstanceBackupID(m.ID), PolicyID: m.PolicyID, PolicyName: m.PolicyName,
-		CreatedAt: structs.TimeOf(m.CreatedAt),
-		Content:   &backups.Content{Consistency: m.Consistency, Disks: len(m.Disks), Size: size, Data: data}}
+		AllProjects: m.AllProjects, Sequence: m.Sequence, CreatedAt: structs.TimeOf(m.CreatedAt),
+		Content: &backups.Content{Consistency: m.Consistency, Disks: len(m.Disks), Size: size, Data: data,
+			LeftOut: m.LeftOut}}
 	name, project := m.Owner()
 	b.SourceName, b.ProjectID = name, structs.ProjectID(project)
 	if m.Cloud != nil {

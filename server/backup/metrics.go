@@ -23,7 +23,9 @@ func (s *Service) Metrics(set gauges.Set) {
 		var age time.Duration
 		overdue := 0.0
 		for st := range Standings(rd, p, now) {
-			age = max(age, now.Sub(st.Since()))
+			if st.Obstacle == "" {
+				age = max(age, now.Sub(st.Since))
+			}
 			overdue += gauges.OneIf(st.Overdue)
 		}
 		set(metricAge, age.Seconds(), string(p.ProjectID), p.Name)

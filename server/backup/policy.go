@@ -10,7 +10,12 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/internal/schedule"
@@ -35,28 +40,114 @@ func FindPolicy(rd state.Reader, caller policy.Caller, asked string) (*backups.P
 	return p, nil
 }
 
+// PolicyChange counts what the replacement of a policy costs.
+type PolicyChange struct {
+	// Expiring are the backups that the old policy kept, and the new one does not.
+	Expiring int
+	// Dropped are the instances and volumes that only the old policy covered.
+	Dropped int
+}
+
 // SetPolicy creates or replaces the policy of the caller's project with a name. The backups that it does not keep
 // expire at the next scan.
-func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups.Policy) error {
+func (s *Service) SetPolicy(ctx context.Context, caller policy.Caller, p backups.Policy) (PolicyChange, error) {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return PolicyChange{}, err
+	}
+	if err := s.completePolicy(ctx, rd, caller, &p); err != nil {
+		return PolicyChange{}, err
+	}
+	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: p, Admin: caller.IsAdmin()})
+	if err != nil {
+		return PolicyChange{}, err
+	}
+	return changeOf(rd, p, s.Now()), nil
+}
+
+// completePolicy checks a policy that a user has sent, and sets its other fields.
+func (s *Service) completePolicy(ctx context.Context, rd state.Reader, caller policy.Caller, p *backups.Policy) error {
 	if err := caller.Authorize(RuleSetPolicy, caller.Own()); err != nil {
 		return err
 	}
 	if caller.ProjectID == "" {
 		return structs.Errorf(structs.KindForbidden, "a backup policy belongs to a project (want a token for one)")
 	}
-	p.TimeZone = cmp.Or(p.TimeZone, "UTC")
-	if err := checkPolicy(&p); err != nil {
-		return err
-	}
-	to, err := s.Targets.writable(ctx, p.Target)
-	if err != nil {
-		return err
-	}
-	p.Target = to.Name
 	p.ID, p.CreatedAt = policyID(caller.ProjectID, p.Name), s.now()
 	p.ProjectID, p.UserID = caller.ProjectID, caller.UserID
-	_, err = backups.PolicySet.Propose(ctx, s.core, &backups.PolicyRequest{Policy: p, Admin: caller.IsAdmin()})
+	p.TimeZone = cmp.Or(p.TimeZone, "UTC")
+	if err := cmp.Or(checkPolicy(p), checkExclusions(rd, caller, p)); err != nil {
+		return err
+	}
+	to, err := s.Targets.writableBy(ctx, p.Target, settings.GetClusterSettings(rd).ClusterID)
+	if err == nil && !settings.Reached(rd, fsm.FormatKeeping) { // an older leader needs a name
+		p.Target = to.Name
+	}
 	return err
+}
+
+// changeOf compares a policy with the one in rd that it replaces.
+func changeOf(rd state.Reader, p backups.Policy, now time.Time) (change PolicyChange) {
+	old := backups.GetPolicy(rd, p.ID)
+	if old == nil {
+		return change
+	}
+	p.Meta = old.Meta
+	for of := range sourcesOf(rd, old) {
+		if !covers(rd, &p, of) {
+			change.Dropped++
+		}
+	}
+	for f := range backups.Folders(rd) {
+		if f.ReadOnly || (!p.AllProjects && f.ProjectID != p.ProjectID) {
+			continue
+		}
+		anyway := expiredBy(rd, old, f.Key, now)
+		for _, b := range expiredBy(rd, &p, f.Key, now) {
+			if !slices.ContainsFunc(anyway, func(other *backups.Backup) bool { return other.ID == b.ID }) {
+				change.Expiring++
+			}
+		}
+	}
+	return change
+}
+
+const maxExclusions = 1000
+
+// checkExclusions refuses an id that would exclude nothing. One that the policy has already may be of a deleted record.
+func checkExclusions(rd state.Reader, caller policy.Caller, p *backups.Policy) error {
+	if len(p.Exclude) > maxExclusions {
+		return invalid("the policy has %d exclusions (want at most %d)", len(p.Exclude), maxExclusions)
+	}
+	old := cmp.Or(backups.GetPolicy(rd, p.ID), &backups.Policy{})
+	inScope := func(project structs.ProjectID) bool {
+		return project == p.ProjectID || (p.AllProjects && caller.IsAdmin())
+	}
+	for _, id := range p.Exclude {
+		ins, v := instances.GetInstance(rd, structs.InstanceID(id)), volumes.GetVolume(rd, structs.VolumeID(id))
+		switch {
+		case old.Excludes(id):
+		case ins != nil && inScope(ins.ProjectID):
+		case v != nil && inScope(v.ProjectID) && isRootVolume(rd, v):
+			return invalid("cannot exclude volume %s, because every backup needs its root disk: exclude its instance", id)
+		case v != nil && inScope(v.ProjectID):
+		case caller.IsAdmin() && instances.GetHost(rd, structs.HostID(id)) != nil:
+		case caller.IsAdmin() && p.AllProjects && identities.GetProject(rd, structs.ProjectID(id)) != nil:
+		default:
+			return invalid("cannot exclude %.80q (want the id of an instance or volume that the policy covers; for "+
+				"administrators, also that of a host or project)", id)
+		}
+	}
+	return nil
+}
+
+func isRootVolume(rd state.Reader, v *volumes.Volume) bool {
+	for a := range volumes.VolumeAttachments(rd, v.ID) {
+		if a.Disk != nil && a.Disk.BootIndex == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // maxKept leaves room below backups.MaxPerSource for the next run, and for backups that users ask for.

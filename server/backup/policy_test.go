@@ -11,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -47,7 +46,7 @@ func TestPolicyRunsOneBackupOnAHost(t *testing.T) {
 	c.must(c.compute.Shelve(c.ctx, alice, c.boot("prod")))
 	p := nightly
 	p.Tag = "prod"
-	require.NoError(t, c.SetPolicy(c.ctx, alice, p))
+	require.NoError(t, c.setPolicy(alice, p))
 	require.Empty(t, c.round())
 	c.nextNight()
 	var done []structs.InstanceID
@@ -67,7 +66,7 @@ func TestOnlyCompleteBackupsExpireOthers(t *testing.T) {
 	c := newCloud(t)
 	id := c.boot()
 	manual := c.backUp(id, "manual")
-	require.NoError(t, c.SetPolicy(c.ctx, alice, nightly))
+	require.NoError(t, c.setPolicy(alice, nightly))
 	var made []structs.InstanceBackupID
 	for night := range 3 {
 		c.nextNight()
@@ -112,13 +111,13 @@ func TestOnlyCompleteBackupsExpireOthers(t *testing.T) {
 func TestRefusedRunShowsAsFailure(t *testing.T) {
 	c := newCloud(t)
 	id := c.boot()
-	c.must(c.compute.Rescue(c.ctx, alice, id, "", "", false))
-	require.NoError(t, c.SetPolicy(c.ctx, alice, nightly))
+	c.Quota = new(int64(0))
+	require.NoError(t, c.setPolicy(alice, nightly))
 	for range 2 {
 		c.nextNight()
 		require.Empty(t, c.round())
 		require.Len(t, c.records(id), 1)
-		require.Contains(t, c.records(id)[0].Cause, string(instances.VMRescued))
+		require.Contains(t, c.records(id)[0].Cause, "quota")
 		require.Equal(t, 1.0, c.gauge(metricOverdue))
 	}
 	require.NoError(t, c.DeletePolicy(c.ctx, alice, nightly.Name))
@@ -129,11 +128,11 @@ func TestPolicyForAllProjects(t *testing.T) {
 	c := newCloud(t)
 	id, p := c.boot(), nightly
 	p.AllProjects = true
-	requireKind(t, structs.KindForbidden, "administrator", c.SetPolicy(c.ctx, alice, p))
-	require.NoError(t, c.SetPolicy(c.ctx, root, p))
+	requireKind(t, structs.KindForbidden, "administrator", c.setPolicy(alice, p))
+	require.NoError(t, c.setPolicy(root, p))
 	member := alice
 	member.ProjectID = root.ProjectID
-	requireKind(t, structs.KindForbidden, "administrator", c.SetPolicy(c.ctx, member, nightly))
+	requireKind(t, structs.KindForbidden, "administrator", c.setPolicy(member, nightly))
 	requireKind(t, structs.KindForbidden, "administrator", c.DeletePolicy(c.ctx, member, p.Name))
 	requireKind(t, structs.KindNotFound, "no backup policy", c.DeletePolicy(c.ctx, alice, policyID("ops", p.Name)))
 	c.nextNight()
@@ -150,11 +149,12 @@ func TestInvalidPolicies(t *testing.T) {
 		"keeps 0":           func(p *backups.Policy) { p.Keep.Daily = 0 },
 		"keeps 182":         func(p *backups.Policy) { p.Keep.Hourly = 180 },
 		"invalid number -1": func(p *backups.Policy) { p.Keep.Weekly = -1 },
+		"cannot exclude":    func(p *backups.Policy) { p.Exclude = []string{string(c.host)} },
 		"no server has":     func(p *backups.Policy) { p.Target = "other" },
 	} {
 		p := nightly
 		change(&p)
-		requireKind(t, structs.KindInvalid, want, c.SetPolicy(c.ctx, alice, p))
+		requireKind(t, structs.KindInvalid, want, c.setPolicy(alice, p))
 	}
 }
 
@@ -164,7 +164,7 @@ func TestRetentionOfAYear(t *testing.T) {
 	keep := backups.Keep{Daily: 3, Weekly: 2, Monthly: 3}
 	for at := time.Date(2026, 1, 1, 2, 0, 0, 0, time.UTC); at.Year() == 2026; at = at.Add(day) {
 		all = slices.Insert(all, 0, &backups.Backup{Status: backups.Available, CreatedAt: structs.TimeOf(at)})
-		rest := surplus(all, keep, time.UTC, time.Time{})
+		rest := surplus(all, keep, time.UTC, time.Time{}, at)
 		all = slices.DeleteFunc(all, func(b *backups.Backup) bool { return slices.Contains(rest, b) })
 	}
 	var days []string
@@ -182,7 +182,8 @@ func TestDamagedBackupsExpireNoEarlier(t *testing.T) {
 		backups.Available, backups.Available, backups.Available} {
 		all = append(all, &backups.Backup{Status: status, CreatedAt: structs.TimeOf(time.Unix(int64(100-age), 0))})
 	}
-	require.Equal(t, []*backups.Backup{all[3], all[6]}, surplus(all, backups.Keep{Last: 3}, time.UTC, time.Time{}))
+	require.Equal(t, []*backups.Backup{all[3], all[6]},
+		surplus(all, backups.Keep{Last: 3}, time.UTC, time.Time{}, time.Now()))
 }
 
 func TestRetentionKeepsTheNewestAvailableBackup(t *testing.T) {
@@ -197,7 +198,8 @@ func TestRetentionKeepsTheNewestAvailableBackup(t *testing.T) {
 		}
 		count := rapid.IntRange(0, 3)
 		keep := backups.Keep{Last: count.Draw(t, "last"), Weekly: count.Draw(t, "weekly")}
-		rest := surplus(all, keep, time.UTC, rapid.SampledFrom([]time.Time{{}, at.AddDate(9, 0, 0)}).Draw(t, "oldest"))
+		times := rapid.SampledFrom([]time.Time{{}, at.AddDate(9, 0, 0)})
+		rest := surplus(all, keep, time.UTC, times.Draw(t, "oldest"), times.Draw(t, "now"))
 		for _, b := range all {
 			require.NotContains(t, rest, b)
 			if b.Status == backups.Available {

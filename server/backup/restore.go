@@ -108,7 +108,16 @@ func (s *Service) rollBack(ctx context.Context, caller policy.Caller, rd state.R
 	if err == nil && begun == "" {
 		return nil, conflict("instance %s has changed meanwhile: try again", id)
 	}
-	return &api.BackupRestore{InstanceID: string(id), RequestID: caller.RequestID, Notes: []string{}}, err
+	return &api.BackupRestore{InstanceID: string(id), RequestID: caller.RequestID, Notes: leftOutNotes(m)}, err
+}
+
+// leftOutNotes returns a note for each disk that a backup lacks. It is not nil.
+func leftOutNotes(m *target.Manifest) []string {
+	notes := []string{}
+	for _, name := range m.LeftOut {
+		notes = append(notes, "The backup has left out the disk "+name+", so that is not restored.")
+	}
+	return notes
 }
 
 // hardwareProperties are the properties of an image on which the content of disks and firmware depends. A rebuild
@@ -135,6 +144,7 @@ func sameDisks(rd state.Reader, ins *instances.Instance, m *target.Manifest) (*i
 		return nil, err
 	}
 	has, saved := namesOf(disksOf(rd, ins)), namesOf(m.Disks)
+	has = slices.DeleteFunc(has, func(name string) bool { return slices.Contains(m.LeftOut, name) })
 	for _, d := range m.Disks {
 		if d.Volume != nil && !slices.Contains(has, d.Name) {
 			return nil, conflict("the instance lacks the backup's volume %s: attach it, or %s", d.Name, advice)

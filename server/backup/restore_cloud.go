@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,24 +27,32 @@ import (
 // before the state is.
 func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest,
 	check func(info *statefile.Info, state []byte) error) (*api.CloudRestore, error) {
-	folder, m, err := s.findCloud(ctx, req)
+	var snapshot []byte
+	found, skipped, err := s.findCloud(ctx, req, func(b target.CloudBackup) (err error) {
+		snapshot, err = b.Folder.ReadState(ctx, b.Manifest)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	if !req.Replace {
-		if err := s.requireUnused(ctx, m); err != nil {
-			return nil, err
-		}
-	}
-	snapshot, err := folder.ReadState(ctx, m)
+	folder, m := found.Folder, found.Manifest
+	inUse, err := s.isInUse(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if inUse && !req.Replace { // the command may have been meant for a new cloud
+		return nil, conflict("this cloud has instances, volumes or buckets, and would lose all changes since %s: check "+
+			"that it is the right one, and give -replace", m.CreatedAt.Format(time.RFC3339))
 	}
 	saved := state.NewStore()
 	if err := saved.Restore(bytes.NewReader(snapshot)); err != nil {
 		return nil, invalid("cannot decode the state that version %s has saved: %v", m.Cloud.Version, err)
 	}
 	info := statefile.Describe(saved.Snapshot(), m.Cloud.Version, m.CreatedAt)
+	running := info.Running
+	if !inUse { // an empty cloud has nothing to lose, and an older backup would restore less
+		info.Running = 0
+	}
 	if err := check(&info, snapshot); err != nil {
 		return nil, err
 	}
@@ -51,7 +60,7 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	if err := r.putBack(ctx); err != nil {
 		return nil, err
 	}
-	if len(r.damaged) > 0 && !req.AllowDamaged {
+	if len(r.damaged) > 0 && inUse && !req.AllowDamaged {
 		return nil, conflict("backup %s has damaged data of %d images or objects, such as %s: choose another one with "+
 			"-at, or give -allow-damaged to restore the rest", m.ID, len(r.damaged), r.damaged[0])
 	}
@@ -65,25 +74,34 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	s.Logger.Info("cloud restored", "backup_id", m.ID, "saved_at", m.CreatedAt)
 	ctx = context.WithoutCancel(ctx)
 	// The replaced state may have removed data since it was found to be there.
-	if err := errors.Join(r.putBack(ctx), s.Scan(ctx)); err != nil {
+	err = r.putBack(ctx)
+	unreadable, scanErr := s.scanAll(ctx)
+	if err := errors.Join(err, scanErr); err != nil {
 		return nil, structs.Errorf(structs.KindOf(err), "the state was restored, but its data and backups could not be "+
 			"checked: %v; log in with the restored password, and repeat the command with -replace", err)
 	}
+	for _, name := range r.damaged {
+		skipped = append(skipped, "the data of "+name)
+	}
+	for _, id := range slices.Compact(unreadable) {
+		if id != m.Cloud.ClusterID {
+			skipped = append(skipped, "a manifest of the instance or volume "+id)
+		}
+	}
 	return &api.CloudRestore{BackupID: m.ID, CreatedAt: api.Time{Time: m.CreatedAt}, Index: index,
-		Instances: info.Instances, Files: r.written, Missing: len(r.damaged) + len(m.Cloud.Lost)}, nil
+		Instances: info.Instances, Files: r.written, Missing: len(r.damaged) + len(m.Cloud.Lost), Running: running,
+		Damaged: skipped[:min(len(skipped), maxDamagedShown)]}, nil
 }
 
-// requireUnused protects a cloud that works from a command that was meant for a new one.
-func (s *Service) requireUnused(ctx context.Context, m *target.Manifest) error {
+const maxDamagedShown = 100
+
+// isInUse reports whether the cloud has data that a restore would replace.
+func (s *Service) isInUse(ctx context.Context) (bool, error) {
 	rd, err := s.core.Read(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if isEmpty(instances.AllInstances(rd)) && isEmpty(volumes.Volumes(rd)) && isEmpty(objects.Buckets(rd)) {
-		return nil
-	}
-	return conflict("this cloud has instances, volumes or buckets, and would lose all changes since %s: check that "+
-		"it is the right one, and give -replace", m.CreatedAt.Format(time.RFC3339))
+	return !isEmpty(instances.AllInstances(rd)) || !isEmpty(volumes.Volumes(rd)) || !isEmpty(objects.Buckets(rd)), nil
 }
 
 func isEmpty[T any](all iter.Seq[T]) bool {
@@ -93,21 +111,21 @@ func isEmpty[T any](all iter.Seq[T]) bool {
 	return true
 }
 
-func (s *Service) findCloud(ctx context.Context, req *api.CloudRestoreRequest) (*target.Folder, *target.Manifest,
-	error) {
+func (s *Service) findCloud(ctx context.Context, req *api.CloudRestoreRequest,
+	read func(target.CloudBackup) error) (found target.CloudBackup, skipped []string, _ error) {
 	targets := s.Targets.Own
 	if req.Target != "" {
 		t, err := s.Targets.own(req.Target)
 		if err != nil {
-			return nil, nil, invalid("%v: send the command to a server that has it", err)
+			return found, nil, invalid("%v: send the command to a server that has it", err)
 		}
 		targets = []*target.Target{t}
 	}
 	if len(targets) == 0 {
-		return nil, nil, conflict("this server has no backup target: add the block server.backup.target to its " +
+		return found, nil, conflict("this server has no backup target: add the block server.backup.target to its " +
 			"configuration, or send the command to a server that has one")
 	}
-	return target.FindCloud(ctx, targets, req.At.Time)
+	return target.FindCloud(ctx, targets, req.At.Time, read)
 }
 
 // cloudReader brings back the files in one backup of the cloud.

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -38,8 +38,11 @@ func newest(all iter.Seq[*backups.Backup]) *backups.Backup {
 // filled. The caller must be an administrator, and repeats the call while anything waits.
 func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 	req *api.LostRestoreRequest) ([]api.LostRestore, error) {
+	var unreadable []string
 	if len(req.Begun) == 0 {
-		if err := s.scanAll(ctx); err != nil {
+		var err error
+		unreadable, err = s.scanAll(ctx)
+		if err != nil {
 			return nil, structs.Errorf(structs.KindOf(err), "cannot tell which backups are the newest: %w", err)
 		}
 	}
@@ -48,7 +51,7 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		return nil, err
 	}
 	r := &rescue{Service: s, rd: rd, caller: caller, dryRun: req.DryRun, begun: map[string]bool{},
-		volumes: map[structs.VolumeID]api.LostRestore{}}
+		unreadable: unreadable, volumes: map[structs.VolumeID]api.LostRestore{}}
 	for _, id := range req.Begun {
 		r.begun[id] = true
 	}
@@ -67,40 +70,9 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		case r.brokeOff(ins):
 			all = append(all, conclude(itemOf(instanceSource(ins)), conflict("its restore has broken off: run `kilonova "+
 				"backup restore -in-place %s`, and start it", ins.Incomplete.BackupID)))
-		default:
-			if b := r.beforeBlankDisks(h, ins); b != nil {
-				all = append(all, conclude(itemOf(instanceSource(ins)), conflict("an evacuation has given it new local "+
-					"disks: stop it and run `kilonova backup restore -in-place %s`, or keep them with a new backup",
-					b.ID)))
-			}
 		}
 	}
-	return all, ctx.Err()
-}
-
-// scanAll scans the targets of this server, and has other servers scan those of which there are records.
-func (s *Service) scanAll(ctx context.Context) error {
-	rd, err := s.core.Read(ctx)
-	if err != nil {
-		return err
-	}
-	names := map[string]bool{}
-	for _, t := range s.Targets.Own {
-		names[t.Name()] = true
-	}
-	for f := range backups.Folders(rd) {
-		names[f.Target] = true
-	}
-	for name := range names {
-		_, err := s.Targets.ask(ctx, methodScan, &peerRequest{Key: backups.Key{Target: name}}, s.ownScan)
-		if errors.Is(err, target.ErrDamaged) { // it may be the newest backup of something
-			return conflict("%v; move that file away to use an older backup", err)
-		}
-		if err != nil && !structs.IsKind(err, structs.KindNotSupported) { // a target that no server has is gone
-			return err
-		}
-	}
-	return nil
+	return append(all, r.replacedDisks(all)...), ctx.Err()
 }
 
 // rescue is one call of RestoreLost.
@@ -111,6 +83,8 @@ type rescue struct {
 	dryRun  bool
 	begun   map[string]bool                      // ids
 	volumes map[structs.VolumeID]api.LostRestore // those that are not there yet
+	// unreadable has the ids of the sources with a damaged manifest, whose date is unknown.
+	unreadable []string
 }
 
 // brokeOff reports whether an instance has only a part of one of its own backups, as after an earlier call.
@@ -122,23 +96,40 @@ func (r *rescue) brokeOff(ins *instances.Instance) bool {
 	return b != nil && b.SourceID == string(ins.ID)
 }
 
-// beforeBlankDisks returns the newest backup of an instance if an evacuation has replaced its local disks since, and
-// no restore has followed. The next run of a policy could expire that backup.
-func (r *rescue) beforeBlankDisks(h *instances.Host, ins *instances.Instance) *backups.Backup {
-	b := newest(backups.OfSource(r.rd, ins.ID))
-	if b == nil || ins.OperationID != "" || len(localDisks(r.rd, ins)) == 0 || h.KeepsDisksOf(ins) {
-		return nil
+// replacedDisks lists the instances that have gone on with blank disks and have a backup from before, except for those
+// in listed. Only their owners can tell whether the new disks may be overwritten.
+func (r *rescue) replacedDisks(listed []api.LostRestore) (all []api.LostRestore) {
+	seen := maps.Clone(r.begun)
+	for _, item := range listed {
+		seen[item.ID] = true
 	}
-	for op := range instances.OperationsOfInstance(r.rd, ins.ID) { // newest first
-		switch {
-		case op.Status != instances.OpSucceeded:
-		case op.CreatedAt < b.CreatedAt, op.Args.Restore != nil:
-			return nil
-		case op.Kind == instances.OpEvacuate:
-			return b
+	for loss := range instances.DiskLosses(r.rd) { // oldest first
+		id := string(loss.InstanceID)
+		b := lastBefore(backups.OfSource(r.rd, id), loss)
+		if b == nil || seen[id] || r.restoredSince(loss) {
+			continue
+		}
+		seen[id] = true
+		item := api.LostRestore{Kind: b.Kind.String(), ID: id, Name: loss.Name, ProjectID: string(loss.ProjectID),
+			BackupID: string(b.ID), BackupAt: api.Time{Time: b.CreatedAt.Time()}}
+		cure := "run `kilonova backup restore -name NAME " + item.BackupID + "`"
+		if _, exists := sourceOf(r.rd, b.Key); exists {
+			cure = "stop it and run `kilonova backup restore -in-place " + item.BackupID + "`"
+		}
+		all = append(all, conclude(item, conflict("the cluster has given it new local disks: %s", cure)))
+	}
+	return all
+}
+
+// restoredSince reports whether an instance is being restored, or was restored after a loss.
+func (r *rescue) restoredSince(loss *instances.DiskLoss) bool {
+	for op := range instances.OperationsOfInstance(r.rd, loss.InstanceID) {
+		succeeds := op.Status == instances.OpSucceeded || !op.Status.Final()
+		if op.Args.Restore != nil && succeeds && op.ModifyIndex >= loss.Index {
+			return true
 		}
 	}
-	return nil
+	return false
 }
 
 func localDisks(rd state.Reader, ins *instances.Instance) []target.Disk {
@@ -161,8 +152,15 @@ func conclude(item api.LostRestore, err error) api.LostRestore {
 // choose returns the newest backup that can be read. It notes in item that a newer one cannot.
 func (r *rescue) choose(ctx context.Context, all iter.Seq[*backups.Backup],
 	item *api.LostRestore) (*target.Manifest, error) {
+	const doubt = "a damaged manifest may be of a newer backup"
+	if slices.Contains(r.unreadable, item.ID) {
+		item.Note = doubt
+	}
 	var failure error
 	for b := range all {
+		if slices.Contains(r.unreadable, b.SourceID) { // a volume is also in the backups of its instance
+			item.Note = cmp.Or(item.Note, doubt)
+		}
 		if b.Content == nil || b.Status == backups.Deleting {
 			continue
 		}
@@ -281,6 +279,9 @@ func localRestore(ins *instances.Instance, local []target.Disk, m *target.Manife
 	restore := &instances.Restore{BackupID: structs.InstanceBackupID(m.ID), Disks: make([]string, len(m.Disks))}
 	for _, d := range local {
 		i := slices.Index(namesOf(m.Disks), d.Name)
+		if slices.Contains(m.LeftOut, d.Name) {
+			continue
+		}
 		if i < 0 {
 			return nil, conflict("its newest backup lacks the disk %s: %s", d.Name, advice)
 		}

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
 
@@ -171,37 +169,20 @@ func TestLostListsARestoreThatBrokeOff(t *testing.T) {
 	require.Equal(t, map[string]string{string(id): api.LostRefused}, c.restoreLost(api.LostRestoreRequest{}))
 }
 
-func TestLostListsAnInstanceWithBlankDisks(t *testing.T) {
+func TestLostNotesAnUnreadableManifest(t *testing.T) {
 	c := newCloud(t)
 	id := c.boot()
-	for a := range volumes.InstanceDisks(c.core.Stale(), id) {
-		c.must(c.compute.Attachments.DetachVolume(c.ctx, alice, c.instance(id), string(a.VolumeID)))
-	}
 	b := c.backUp(id, "data")
-	c.loseHost()
-	c.clock = c.clock.Add(time.Hour)
-	propose(c, commands.OperationCreate, &instances.OperationCreateRequest{Migration: "m", Admin: true, Now: c.now(),
-		Operation: newOperation(root, id, instances.OpEvacuate)})
-	c.must(nil)
-	require.Equal(t, api.LostRefused, c.restoreLost(api.LostRestoreRequest{})[string(id)])
-
-	c.clock = c.clock.Add(time.Hour)
-	c.must(c.compute.Stop(c.ctx, alice, id))
-	_, _, err := c.restore(alice, b, api.BackupRestoreRequest{InPlace: true})
-	require.NoError(t, err)
-	c.endStep(id, "")
-	c.endStep(id, "")
-	require.NotContains(t, c.restoreLost(api.LostRestoreRequest{}), string(id))
-}
-
-func TestLostDoesNotSkipAnUnreadableManifest(t *testing.T) {
-	c := newCloud(t)
-	id := c.boot()
-	c.backUp(id, "data")
 	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "instances", string(id), "manifests", "newer"), nil, 0o600))
+	require.ErrorContains(t, c.Scan(c.ctx), "delete that file")
 	c.loseHost()
-	_, err := c.RestoreLost(c.ctx, root, &api.LostRestoreRequest{})
-	requireKind(t, structs.KindConflict, "move that file away", err)
+	all, err := c.RestoreLost(c.ctx, root, &api.LostRestoreRequest{DryRun: true})
+	require.NoError(t, err)
+	require.Len(t, all, 2)
+	for _, item := range all {
+		require.Equal(t, []string{api.LostRestoring, string(b), "a damaged manifest may be of a newer backup"},
+			[]string{item.Status, item.BackupID, item.Note})
+	}
 }
 
 func TestLostWaitsForAllHostsOfARestoredState(t *testing.T) {

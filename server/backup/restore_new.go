@@ -70,7 +70,7 @@ func (c *copier) create(ctx context.Context) (*api.BackupRestore, error) {
 	}
 	id, err := c.computing.CreateFromBackup(ctx, c.caller, c.spec, &c.from)
 	return &api.BackupRestore{InstanceID: string(id), RequestID: c.caller.RequestID,
-		Notes: append([]string{}, c.notes...)}, err
+		Notes: append(leftOutNotes(m), c.notes...)}, err
 }
 
 // inProject returns the caller as which an administrator acts in a project; "" is the caller's own.

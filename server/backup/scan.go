@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
@@ -26,31 +28,91 @@ func (s *Service) RunScans(ctx context.Context) {
 	loop.Run(ctx, func(*duty.Round) error { return s.Scan(ctx) })
 }
 
-// Scan adds the backups that only the targets have, marks those that they have lost, and expires old ones.
+// Scan adds the backups that only the targets have, marks those that they have lost, and expires old ones. It also
+// reports a damaged manifest, and a target that another cloud writes to.
 func (s *Service) Scan(ctx context.Context) (failures error) {
 	for _, t := range s.Targets.Own {
-		if err := s.scanTarget(ctx, t); err != nil {
+		scan := &targetScan{Service: s, target: t, expires: true}
+		if err := errors.Join(scan.run(ctx), scan.unwritable, scan.damage); err != nil {
 			failures = errors.Join(failures, fmt.Errorf("target %s: %w", t.Name(), err))
 		}
 	}
 	return failures
 }
 
-// ownScan serves methodScan.
+// ownScan serves methodScan. It expires nothing, and fails only if it cannot read the target.
 func (s *Service) ownScan(ctx context.Context, req *peerRequest) (*peerReply, error) {
 	t, err := s.Targets.own(req.Target)
 	if err != nil {
 		return nil, err
 	}
-	return &peerReply{}, s.scanTarget(ctx, t)
+	scan := &targetScan{Service: s, target: t}
+	err = scan.run(ctx)
+	return &peerReply{Unreadable: scan.unreadable}, err
 }
 
-// scanTarget goes on after the failure of a folder, and returns the first one.
-func (s *Service) scanTarget(ctx context.Context, t *target.Target) (failure error) {
+// scanAll scans the targets of this server, and has other servers scan those of which there are records. It returns
+// the ids of the sources that have a damaged manifest without a record.
+func (s *Service) scanAll(ctx context.Context) (unreadable []string, _ error) {
+	rd, err := s.core.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names := map[string]bool{}
+	for _, t := range s.Targets.Own {
+		names[t.Name()] = true
+	}
+	for f := range backups.Folders(rd) {
+		names[f.Target] = true
+	}
+	for name := range names {
+		reply, err := s.Targets.ask(ctx, methodScan, &peerRequest{Key: backups.Key{Target: name}}, s.ownScan)
+		if structs.IsKind(err, structs.KindNotSupported) { // a target that no server has is gone
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		unreadable = append(unreadable, reply.Unreadable...)
+	}
+	return unreadable, nil
+}
+
+// targetScan is one comparison of a target with the records.
+type targetScan struct {
+	*Service
+	target   *target.Target
+	expires  bool
+	readOnly bool
+
+	// unwritable says why this cloud cannot write to a target that it is meant to write to.
+	unwritable error
+	// unreadable has the ids of the sources with a damaged manifest that has no record. damage is the first such
+	// error.
+	unreadable []string
+	damage     error
+}
+
+// checkWriter finds out whether this cloud may change the target. It leaves an unused target as it is.
+func (s *targetScan) checkWriter(ctx context.Context, rd state.Reader) {
+	if s.target.ReadOnly() || backups.AwaitsTakeOver(rd) {
+		s.readOnly = true
+		return
+	}
+	writer, err := s.target.Writer(ctx)
+	if writer != nil {
+		err = s.claim(ctx, s.target)
+	}
+	s.unwritable, s.readOnly = err, structs.IsKind(err, structs.KindConflict)
+}
+
+// run goes on after the failure of a folder, and returns the first one.
+func (s *targetScan) run(ctx context.Context) (failure error) {
 	rd, err := s.core.Read(ctx)
 	if err != nil {
 		return err
 	}
+	t := s.target
 	keys := map[backups.Key]bool{}
 	for kind, name := range folderKinds {
 		ids, err := t.Sources(ctx, name)
@@ -66,8 +128,13 @@ func (s *Service) scanTarget(ctx context.Context, t *target.Target) (failure err
 			keys[f.Key] = true
 		}
 	}
+	s.checkWriter(ctx, rd)
+	if structs.Transient(s.unwritable) { // the target may be another cloud's, whose deletions are no losses
+		err, s.unwritable = s.unwritable, nil
+		return err
+	}
 	for k := range keys {
-		err := s.scanFolder(ctx, t, k)
+		err := s.folder(ctx, k)
 		if structs.Transient(err) || ctx.Err() != nil {
 			return err
 		}
@@ -78,48 +145,71 @@ func (s *Service) scanTarget(ctx context.Context, t *target.Target) (failure err
 	return failure
 }
 
-// scanFolder expires backups only after it has compared the records with the manifests. A restored state may have
-// records of backups that are gone, which must not count as kept.
-func (s *Service) scanFolder(ctx context.Context, t *target.Target, k backups.Key) error {
+// folder compares the records of a folder with its manifests, and then expires old backups if it may.
+func (s *targetScan) folder(ctx context.Context, k backups.Key) error {
 	rd, err := s.core.Read(ctx) // before the listing, which then has each backup that is available here
 	if err != nil {
 		return err
 	}
-	folder := folderIn(t, k)
-	listed, err := folder.Backups(ctx)
+	listed, err := folderIn(s.target, k).Backups(ctx)
 	if err != nil {
 		return err
 	}
-	req := &backups.ScanRequest{Key: k, ServerID: s.Targets.ServerID, ReadOnly: t.ReadOnly(), Now: s.now()}
-	var unreadable error
-	for _, name := range listed {
-		b := backups.Get(rd, structs.InstanceBackupID(name))
-		if !b.NeedsManifest() && (b.Target == t.Name() || !s.forgetRenamed(ctx, b)) {
-			continue
-		}
-		m, err := folder.Manifest(ctx, name)
-		if err == nil {
-			req.Found = append(req.Found, recordOf(m))
-		} else if !structs.IsKind(err, structs.KindNotFound) { // it was pruned just now
-			unreadable = err
-		}
-	}
-	for b := range backups.InFolder(rd, req.Key) {
+	req := &backups.ScanRequest{Key: k, ServerID: s.Targets.ServerID, ReadOnly: s.readOnly, Now: s.now()}
+	var failure error
+	req.Found, failure = s.newRecords(ctx, rd, k, listed)
+	for b := range backups.InFolder(rd, k) {
 		if backups.CheckRestorable(rd, b.ID) == nil && !slices.Contains(listed, string(b.ID)) {
-			s.Logger.Warn("the target has lost a backup", "backup_id", b.ID, "target", t.Name())
+			s.Logger.Warn("the target has lost a backup", "backup_id", b.ID, "target", k.Target)
 			req.Lost = append(req.Lost, b.ID)
 		}
 	}
-	f := backups.GetFolder(rd, req.Key)
-	if len(req.Found)+len(req.Lost) > 0 || (f != nil && f.ReadOnly != t.ReadOnly()) {
+	f := backups.GetFolder(rd, k)
+	if len(req.Found)+len(req.Lost) > 0 || (f != nil && f.ReadOnly != s.readOnly) {
 		if _, err := backups.Scan.Propose(ctx, s.core, req); err != nil {
 			return err
 		}
 	}
-	if t.ReadOnly() {
-		return unreadable
+	if !s.expires || s.readOnly || s.unwritable != nil {
+		return failure
 	}
-	return errors.Join(unreadable, s.expire(ctx, req.Key))
+	return errors.Join(failure, s.expire(ctx, s.target, k))
+}
+
+// newRecords returns the records of the listed manifests that the state lacks. After an error it returns those that
+// it could make.
+func (s *targetScan) newRecords(ctx context.Context, rd state.Reader, k backups.Key,
+	listed []string) (records []backups.Backup, failure error) {
+	folder := folderIn(s.target, k)
+	checker := folder.Checker()
+	for _, name := range listed {
+		b := backups.Get(rd, structs.InstanceBackupID(name))
+		if !b.NeedsManifest() && (b.Target == k.Target || !s.forgetRenamed(ctx, b)) {
+			continue
+		}
+		m, err := folder.Manifest(ctx, name)
+		var damage string
+		if err == nil {
+			damage, err = checker.Check(ctx, m)
+		}
+		switch {
+		case err == nil:
+			record := recordOf(m)
+			record.Error = damage
+			records = append(records, record)
+		case errors.Is(err, target.ErrDamaged):
+			s.unreadable = append(s.unreadable, k.SourceID)
+			s.damage = cmp.Or(s.damage, fmt.Errorf("%w; delete that file", err))
+		case !structs.IsKind(err, structs.KindNotFound): // otherwise it was pruned just now
+			failure = err
+		}
+	}
+	return records, failure
+}
+
+// scanOwnFolder is the scan of one folder to which this cloud has just written.
+func (s *Service) scanOwnFolder(ctx context.Context, t *target.Target, k backups.Key) error {
+	return (&targetScan{Service: s, target: t, expires: true}).folder(ctx, k)
 }
 
 // forgetRenamed removes the record of a backup that another target has, if no server knows its own target any more.
@@ -131,22 +221,4 @@ func (s *Service) forgetRenamed(ctx context.Context, b *backups.Backup) bool {
 	}
 	_, err = commands.BackupDelete.Propose(ctx, s.core, &commands.BackupDeleteRequest{ID: b.ID, Forget: true})
 	return err == nil
-}
-
-func (s *Service) expire(ctx context.Context, k backups.Key) error {
-	rd, err := s.core.Read(ctx)
-	if err != nil {
-		return err
-	}
-	for _, b := range expired(rd, k, s.Now()) {
-		_, err := commands.BackupDelete.Propose(ctx, s.core, &commands.BackupDeleteRequest{ID: b.ID})
-		if err == nil {
-			s.Logger.Info("backup expired", "backup_id", b.ID, "source", b.Source(), "status", b.Status)
-		}
-		// It is being restored, or another server was faster.
-		if err != nil && !structs.IsKind(err, structs.KindConflict) && !structs.IsKind(err, structs.KindNotFound) {
-			return err
-		}
-	}
-	return nil
 }

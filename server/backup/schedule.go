@@ -60,13 +60,15 @@ func (r run) triedAt() structs.Time {
 func (r run) ready(now time.Time) bool {
 	pause := time.Duration(0)
 	switch {
-	case r.Run == nil || r.Run.CreatedAt < r.policy.AskedAt:
+	case r.Run == nil || r.unasked:
+	case r.Run.Status == backups.Creating:
+		return false
 	case r.Run.Status == backups.Cancelled:
 		pause = retryCancelled
-	case r.Run.Status == backups.Failed:
+	case r.Run.Status != backups.Available:
 		pause = retryFailed
 	}
-	return r.Due && !r.busy && now.Sub(r.triedAt().Time()) >= pause
+	return r.Due && !r.busy && now.Sub(past(r.triedAt(), now)) >= pause
 }
 
 // BeginRuns begins the backups that are due, one on each host. The source that has waited longest goes first.
@@ -107,9 +109,14 @@ func (s *Service) beginRun(ctx context.Context, l duty.Lead, rd state.Reader, r 
 	op.Args.Reason = fmt.Sprintf("The backup policy %s is due.", r.policy.Name)
 	req := s.newRun(r.Source, r.policy.Target, op)
 	req.Backup.PolicyID, req.Backup.PolicyName = r.policy.ID, r.policy.Name
-	err := s.begin(ctx, l, rd, req)
-	if err == nil || structs.Transient(err) {
-		return err == nil, err
+	req.Backup.AllProjects = r.policy.AllProjects
+	// Without a server that has the default target, the run is refused, and those of other policies go on.
+	err := s.chooseTarget(ctx, &req.Backup)
+	if err == nil {
+		err = s.begin(ctx, l, rd, req)
+		if err == nil || structs.Transient(err) {
+			return err == nil, err
+		}
 	}
 	if present, _ := sourceOf(l.Stale(), req.Backup.Key); present != r.Source { // the next round decides anew
 		return false, nil
@@ -118,6 +125,18 @@ func (s *Service) beginRun(ctx context.Context, l duty.Lead, rd state.Reader, r 
 	req.Backup.Error, req.Backup.Cause = err.Error(), err.Error()
 	_, err = backups.Refuse.Propose(ctx, l, &req.Backup)
 	return false, err
+}
+
+// chooseTarget gives a backup without a target the present default.
+func (s *Service) chooseTarget(ctx context.Context, b *backups.Backup) error {
+	if b.Target != "" {
+		return nil
+	}
+	to, err := s.Targets.writable(ctx, "")
+	if err == nil {
+		b.Target = to.Name
+	}
+	return err
 }
 
 // Upkeep asks for the verifications that are due, and repeats failed prunes. It returns the first lasting failure
@@ -135,8 +154,9 @@ func (s *Service) Upkeep(ctx context.Context, l duty.Lead) (failure error) {
 			failure = fmt.Errorf("backups of %s in target %s: %s", f.Source(), f.Target, text)
 		}
 		// The cloud that writes to a read-only target verifies it.
-		verify := !f.Verify && !f.ReadOnly && verifying < maxVerifying && now.Sub(f.VerifiedAt.Time()) > verifyInterval
-		if (!verify && !f.PruneHeld) || now.Sub(f.FailedAt.Time()) < retryFailed {
+		due := now.Sub(past(f.VerifiedAt, now)) > verifyInterval
+		verify := due && !f.Verify && !f.ReadOnly && verifying < maxVerifying
+		if (!verify && !f.PruneHeld) || now.Sub(past(f.FailedAt, now)) < retryFailed {
 			continue
 		}
 		if verify {

@@ -39,8 +39,7 @@ type Options struct {
 	Rate int64
 	// Quota is the size in bytes from which a project gets no further backup; nil is no limit.
 	Quota  *int64
-	Logger hclog.Logger     // may be nil
-	Now    func() time.Time // nil is time.Now
+	Logger hclog.Logger // may be nil
 }
 
 // Service is safe for concurrent use.
@@ -55,11 +54,11 @@ func New(core nomadlike.Core, o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
-	if o.Now == nil {
-		o.Now = time.Now
-	}
 	return &Service{Options: o, core: core}
 }
+
+// Now returns the time of the server's clock, which may be wrong.
+func (s *Service) Now() time.Time { return s.core.WallClock().Now() }
 
 func (s *Service) now() structs.Time { return structs.TimeOf(s.Now()) }
 
@@ -149,14 +148,8 @@ func (s *Service) begin(ctx context.Context, p fsm.Proposer, rd state.Reader, re
 			req.ServerID = to.ServerID
 		}
 	}
-	disks := disksIn(rd, k)
-	var size int64
-	for _, d := range disks {
-		size += d.Size
-	}
-	if len(disks) > backups.MaxDisks || size > backups.MaxBytes {
-		return conflict("%s has %d disks with %d GiB (want at most %d with %d GiB for a backup)", k.Source(),
-			len(disks), size>>30, backups.MaxDisks, backups.MaxBytes>>30)
+	if err := checkSize(rd, &req.Backup); err != nil {
+		return err
 	}
 	_, err := commands.BackupBegin.Propose(ctx, p, req)
 	return err
@@ -174,7 +167,7 @@ func (s *Service) Delete(ctx context.Context, caller policy.Caller, id structs.I
 	case caller.IsAdmin():
 	case forget:
 		return structs.Errorf(structs.KindForbidden, "only an administrator may remove the record of a backup alone")
-	case p != nil && p.AllProjects:
+	case b.AllProjects || (p != nil && p.AllProjects):
 		return structs.Errorf(structs.KindForbidden, "only an administrator may delete a backup of a policy for "+
 			"all projects")
 	}

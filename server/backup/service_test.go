@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -354,6 +355,13 @@ func TestAnotherCloudReadsTheTarget(t *testing.T) {
 	_, err := other.Plan(other.ctx, other.request(own))
 	requireKind(t, structs.KindConflict, "read_only", err)
 	other.endStep(own, err.Error())
+	requireKind(t, structs.KindConflict, "is written by the cluster", other.setPolicy(alice, nightly))
+	expired := c.backUp(id, "expired")
+	require.ErrorContains(t, other.Scan(other.ctx), "is written by the cluster")
+	require.NoError(t, c.Delete(c.ctx, alice, expired, false))
+	c.runTasks()
+	require.Error(t, other.Scan(other.ctx))
+	require.Nil(t, other.record(expired), "what the writer deletes is no damage")
 
 	other.useTarget(target.Options{Name: "theirs", Dir: c.dir, ReadOnly: true})
 	require.NoError(t, other.Scan(other.ctx))
@@ -383,16 +391,33 @@ func TestRestoredCloudTakesTheTargetOver(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, c.Scan(c.ctx))
 	require.Equal(t, backups.Available, c.record(newer).Status)
-	require.Equal(t, backups.Missing, c.record(pruned).Status)
-	require.NoError(t, c.Delete(c.ctx, alice, pruned, false))
-	c.runTasks()
 	require.Nil(t, c.record(pruned))
-	require.Len(t, c.chunkFiles(), 1)
 
-	require.NoError(t, former.Delete(former.ctx, alice, newer, false))
+	// The copy only reads, and the real cloud goes on.
+	_, err = c.Create(c.ctx, alice, id, "")
+	requireKind(t, structs.KindConflict, "operator take-over", err)
+	requireKind(t, structs.KindConflict, "operator take-over", c.Delete(c.ctx, alice, newer, false))
+	require.NoError(t, os.WriteFile(c.chunkFiles()[0], []byte("rot"), 0o600))
+	require.NoError(t, c.Verify(c.ctx, alice, newer))
+	c.runTasks()
+	require.Equal(t, backups.Damaged, c.record(newer).Status)
+	require.Len(t, c.chunkFiles(), 1, "its verification removes nothing")
+	last := former.backUp(id, "last")
+	require.NoError(t, former.Scan(former.ctx))
+
+	require.NoError(t, c.TakeOver(c.ctx))
+	require.NoError(t, c.Delete(c.ctx, alice, newer, false))
+	c.runTasks()
+	require.Nil(t, c.record(newer))
+	require.NoError(t, former.Delete(former.ctx, alice, last, false))
 	former.runTasks()
 	require.ErrorContains(t, former.Upkeep(former.ctx, former.core), "read_only")
 	require.Len(t, c.chunkFiles(), 1)
+
+	// The real cloud gets its target back, even if its clock is behind.
+	former.clock = former.clock.Add(-day)
+	require.NoError(t, former.TakeOver(former.ctx))
+	require.ErrorContains(t, c.Scan(c.ctx), "is written by a copy")
 }
 
 func TestRenamedTargetKeepsItsBackups(t *testing.T) {
@@ -407,7 +432,7 @@ func TestPurgeRemovesBackupsAndPolicies(t *testing.T) {
 	c := newCloud(t)
 	id := c.boot()
 	c.backUp(id, "data")
-	require.NoError(t, c.SetPolicy(c.ctx, alice, nightly))
+	require.NoError(t, c.setPolicy(alice, nightly))
 	c.begin(id)
 	for range 4 {
 		_, err := inventory.Purge(c.ctx, c.core, root, "p")
@@ -417,4 +442,22 @@ func TestPurgeRemovesBackupsAndPolicies(t *testing.T) {
 	require.Empty(t, c.records(id))
 	require.Empty(t, c.chunkFiles())
 	require.Nil(t, backups.GetPolicy(c.core.Stale(), policyID("p", nightly.Name)))
+}
+
+func TestPurgeReportsAFailedPrune(t *testing.T) {
+	c := newCloud(t)
+	c.backUp(c.boot(), "data")
+	reason := func() string {
+		left, err := inventory.Purge(c.ctx, c.core, root, "p")
+		c.must(err)
+		i := slices.IndexFunc(left, func(g api.ResourceGroup) bool { return g.Kind == "backup" })
+		return left[i].Resources[0].Reason
+	}
+	require.NoError(t, os.Rename(c.dir, c.dir+".away"))
+	require.Empty(t, reason())
+	c.runTasks()
+	require.Contains(t, reason(), "does not exist")
+	require.NoError(t, os.Rename(c.dir+".away", c.dir))
+	c.runTasks()
+	require.Empty(t, c.chunkFiles(), "the purge has repeated the prune")
 }

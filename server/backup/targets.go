@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
@@ -47,12 +46,16 @@ func folderIn(t *target.Target, k backups.Key) *target.Folder {
 type peerRequest struct {
 	backups.Key
 	ID structs.InstanceBackupID `codec:"id,omitempty"`
+	// Cluster makes methodWritable refuse a target that another cluster than this one writes to.
+	Cluster string `codec:"cl,omitempty"`
 }
 
 type peerReply struct {
 	Name     string           `codec:"n,omitempty"`
 	ServerID structs.ServerID `codec:"srv,omitempty"`
 	Manifest []byte           `codec:"m,omitempty"` // JSON, without chunks and firmware
+	// Unreadable has the ids of the sources of which methodScan has found a damaged manifest.
+	Unreadable []string `codec:"u,omitempty"`
 }
 
 const (
@@ -60,6 +63,8 @@ const (
 	methodDescribe = "Backup.Describe"
 	methodScan     = "Backup.Scan"
 	peerTimeout    = 20 * time.Second
+	// writerTimeout limits how long a user's request waits for a target to name its writer.
+	writerTimeout = 5 * time.Second
 )
 
 // ask calls local, and if this server lacks the target, the same method of the others. It is KindNotSupported if
@@ -88,7 +93,13 @@ func (t *Targets) ask(ctx context.Context, method string, req *peerRequest,
 
 // writable names a target to which backups can be written, and a server that has it. name "" selects the default.
 func (t *Targets) writable(ctx context.Context, name string) (*peerReply, error) {
-	reply, err := t.ask(ctx, methodWritable, &peerRequest{Key: backups.Key{Target: name}}, t.ownWritable)
+	return t.writableBy(ctx, name, "")
+}
+
+// writableBy is writable that also reads the target, and refuses it if another cluster is its writer.
+func (t *Targets) writableBy(ctx context.Context, name, cluster string) (*peerReply, error) {
+	req := &peerRequest{Key: backups.Key{Target: name}, Cluster: cluster}
+	reply, err := t.ask(ctx, methodWritable, req, t.ownWritable)
 	switch {
 	case err == nil:
 		return reply, nil
@@ -105,7 +116,7 @@ func (t *Targets) writable(ctx context.Context, name string) (*peerReply, error)
 	return nil, invalid("no server has the backup target %.80q (this one has: %s)", name, strings.Join(names, ", "))
 }
 
-func (t *Targets) ownWritable(_ context.Context, req *peerRequest) (*peerReply, error) {
+func (t *Targets) ownWritable(ctx context.Context, req *peerRequest) (*peerReply, error) {
 	name := req.Target
 	if name == "" {
 		name = t.Default
@@ -117,7 +128,12 @@ func (t *Targets) ownWritable(_ context.Context, req *peerRequest) (*peerReply, 
 	if own.ReadOnly() {
 		return nil, conflict("the backup target %s is read-only", name)
 	}
-	return &peerReply{Name: name, ServerID: t.ServerID}, nil
+	if req.Cluster != "" {
+		ctx, cancel := context.WithTimeout(ctx, writerTimeout)
+		defer cancel()
+		err = own.CheckCluster(ctx, req.Cluster)
+	}
+	return &peerReply{Name: name, ServerID: t.ServerID}, err
 }
 
 // describe returns a backup's manifest without the content of disks and firmware.
@@ -148,24 +164,4 @@ func (t *Targets) ownDescribe(ctx context.Context, req *peerRequest) (*peerReply
 	}
 	text, err := json.Marshal(m)
 	return &peerReply{Manifest: text}, err
-}
-
-// claim makes sure that no other cloud writes to a target, not even the one of which this is a restored copy.
-func (s *Service) claim(ctx context.Context, t *target.Target) error {
-	rd, err := s.core.Read(ctx)
-	if err != nil {
-		return err
-	}
-	restoredAt, dated := backups.RestoredAt(rd)
-	if !dated {
-		restoredAt, err = backups.DateHistory.Propose(ctx, s.core, &backups.Writer{Since: s.now()})
-		if err != nil {
-			return err
-		}
-	}
-	w := target.Writer{Cluster: settings.GetClusterSettings(rd).ClusterID}
-	if !restoredAt.IsZero() {
-		w.RestoredAt = restoredAt.Time().UTC()
-	}
-	return t.Claim(ctx, w)
 }

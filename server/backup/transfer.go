@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -110,7 +111,8 @@ func (s *Service) Plan(ctx context.Context, req *backups.Request) (*backups.Plan
 		return &backups.Plan{Wait: true}, nil
 	}
 	plan := &backups.Plan{Rate: s.Rate}
-	for _, d := range disksIn(t.rd, t.backup.Key) {
+	disks, _ := disksIn(t.rd, t.backup)
+	for _, d := range disks {
 		plan.Disks = append(plan.Disks, backups.Disk{Name: d.Name, Size: d.Size})
 	}
 	return plan, s.claim(ctx, t.target)
@@ -236,13 +238,16 @@ func (s *Service) Commit(ctx context.Context, req *backups.Request, result *back
 	return s.commit(ctx, t.target, t.backup.Key, m)
 }
 
+// expireTimeout limits how long the end of a run waits for the checks that precede an expiry.
+const expireTimeout = 30 * time.Second
+
 // commit writes a manifest, records it, and expires the backups that it replaces.
 func (s *Service) commit(ctx context.Context, t *target.Target, k backups.Key, m *target.Manifest) error {
 	if err := s.claim(ctx, t); err != nil { // a restored cloud may have taken over since the run began
 		return err
 	}
 	stored, err := folderIn(t, k).Commit(ctx, m)
-	if errors.Is(err, target.ErrDamaged) { // a verification has removed a chunk; the next attempt sends it
+	if errors.Is(err, target.ErrDamaged) { // a chunk was removed or cut short; the next attempt sends it
 		return structs.Errorf(structs.KindUnavailable, "%v", err)
 	}
 	if err != nil {
@@ -256,7 +261,9 @@ func (s *Service) commit(ctx context.Context, t *target.Target, k backups.Key, m
 	if backups.HasStatus(s.core.Stale(), k, backups.Damaged) { // this run may have sent what they lack
 		s.askVerification(ctx, k)
 	}
-	if err := s.scanFolder(ctx, t, k); err != nil { // the next scan reports it, too
+	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
+	defer cancel()
+	if err := s.scanOwnFolder(ctx, t, k); err != nil { // the next scan tries again, and reports a failure
 		s.Logger.Warn("old backups not expired", "source", k.Source(), "error", err)
 	}
 	return nil

@@ -21,24 +21,26 @@ func (s *Service) RunTasks(ctx context.Context) {
 	w.Run(ctx, s.core, s.Targets.ServerID)
 }
 
-// folderOf returns the folder of a task, when this cloud is known to be the target's writer.
-func (s *Service) folderOf(ctx context.Context, k backups.Key) (state.Reader, *target.Folder, error) {
+// folderOf returns the folder of a task. Unless the task only reads, this cloud is then the target's writer.
+func (s *Service) folderOf(ctx context.Context, k backups.Key, mayOnlyRead bool) (state.Reader, *target.Folder, error) {
 	t, err := s.Targets.own(k.Target)
 	if err != nil { // as KindUnavailable, it makes another server try
 		return nil, nil, structs.Errorf(structs.KindUnavailable, "%v", err)
 	}
-	if !t.ReadOnly() {
-		if err := s.claim(ctx, t); err != nil {
-			return nil, nil, err
-		}
+	folder := folderIn(t, k)
+	err = s.claim(ctx, t)
+	if mayOnlyRead && structs.IsKind(err, structs.KindConflict) {
+		folder = folder.Foreign()
+	} else if err != nil {
+		return nil, nil, err
 	}
 	rd, err := s.core.Read(ctx)
-	return rd, folderIn(t, k), err
+	return rd, folder, err
 }
 
 func (s *Service) prune(ctx context.Context, task *tasks.Task) error {
 	req := &backups.PrunedRequest{Key: backups.KeyOf(task.Subject)}
-	rd, folder, err := s.folderOf(ctx, req.Key)
+	rd, folder, err := s.folderOf(ctx, req.Key, false)
 	if err != nil {
 		return err
 	}
@@ -63,7 +65,7 @@ func (s *Service) prune(ctx context.Context, task *tasks.Task) error {
 
 func (s *Service) verify(ctx context.Context, task *tasks.Task) error {
 	k := backups.KeyOf(task.Subject)
-	rd, folder, err := s.folderOf(ctx, k)
+	rd, folder, err := s.folderOf(ctx, k, true)
 	if err != nil {
 		return err
 	}

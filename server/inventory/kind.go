@@ -113,9 +113,11 @@ func unknownGuests(rd state.Reader, p structs.ProjectID) iter.Seq[*instances.Orp
 	})
 }
 
-// ownBackups leaves out the backups that another cloud keeps.
+// ownBackups leaves out the backups that another cloud keeps. Before a take-over, that is not known.
 func ownBackups(rd state.Reader, p structs.ProjectID) iter.Seq[*backups.Backup] {
-	return state.Where(backups.OfProject(rd, p), func(b *backups.Backup) bool { return !b.ReadOnly(rd) })
+	return state.Where(backups.OfProject(rd, p), func(b *backups.Backup) bool {
+		return !b.ReadOnly(rd) || backups.AwaitsTakeOver(rd)
+	})
 }
 
 // ownImages leaves out the records of the images in an external Glance.

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -41,10 +42,17 @@ func (p *purge) instance(ins *instances.Instance) error {
 }
 
 func (p *purge) instanceBackup(b *backups.Backup) error {
-	if b.Status == backups.Deleting {
+	f := backups.GetFolder(p.rd, b.Key)
+	failed := f != nil && f.PruneHeld
+	if b.Status == backups.Deleting && !failed && !backups.AwaitsTakeOver(p.rd) {
 		return nil
 	}
-	return propose(p, commands.BackupDelete, &commands.BackupDeleteRequest{ID: b.ID})
+	// This also repeats a prune that has failed.
+	err := propose(p, commands.BackupDelete, &commands.BackupDeleteRequest{ID: b.ID})
+	if err == nil && failed {
+		return errors.New(f.PruneError)
+	}
+	return err
 }
 
 func (p *purge) orphan(o *instances.Orphan) error {

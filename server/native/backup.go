@@ -2,7 +2,9 @@ package native
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
@@ -41,6 +43,9 @@ func (s *service) backupRoutes() []httpapi.Route {
 		{Method: post, Path: "/operator/backup/restore-lost", Rule: httpapi.Admin("kilonova:operator:backup:restore_lost"),
 			Query: noQuery, Body: schemaOf[api.LostRestoreRequest](), Handler: s.restoreLost,
 			Doc: doc("restoreLost", "Begin to restore what was on fenced hosts", listOf[api.LostRestore]("lost"))},
+		{Method: post, Path: "/operator/take-over", Rule: httpapi.Admin("kilonova:operator:take_over"), Query: noQuery,
+			Status: http.StatusNoContent, Handler: s.takeOver,
+			Doc: doc("takeOver", "Let a restored cloud write to its backup targets and shared stores", nil)},
 	}
 }
 
@@ -65,7 +70,7 @@ func viewBackup(b *backups.Backup, admin bool) *api.Backup {
 	if c := b.Content; c != nil {
 		v.Consistency, v.Disks = c.Consistency, c.Disks
 		v.SizeBytes, v.DataBytes = c.Size, c.Data
-		v.LostFiles = c.LostFiles
+		v.LostFiles, v.LeftOut = c.LostFiles, c.LeftOut
 	}
 	return v
 }
@@ -75,6 +80,10 @@ func viewWholeBackup(st state.Reader, b *backups.Backup, admin bool) *api.Backup
 	v, f := viewBackup(b, admin), backups.GetFolder(st, b.Key)
 	if f == nil {
 		return v
+	}
+	if loss := backup.KeptForLoss(st, b.Key)[b.ID]; loss != nil {
+		v.Kept = fmt.Sprintf("the last backup before the loss of its disks at %s; it stays until the owner acknowledges "+
+			"that", loss.At.Time().Format(time.RFC3339))
 	}
 	v.Verifying, v.UpkeepError = f.Verify, f.VerifyError
 	if b.Status == backups.Deleting {

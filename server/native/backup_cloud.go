@@ -28,3 +28,7 @@ func (s *service) restoreLost(r *httpapi.Request) (any, error) {
 	lost, err := s.opts.Backups.RestoreLost(r.Context(), r.Caller, &req)
 	return map[string]any{"lost": list(lost)}, err
 }
+
+func (s *service) takeOver(r *httpapi.Request) (any, error) {
+	return nil, s.opts.Backups.TakeOver(r.Context())
+}

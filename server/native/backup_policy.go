@@ -33,16 +33,20 @@ func (s *service) backupPolicyRoutes() []httpapi.Route {
 	}
 }
 
-func viewBackupPolicy(p *backups.Policy) *api.BackupPolicy {
+func viewBackupPolicy(p *backups.Policy, admin bool) *api.BackupPolicy {
+	exclude := p.Exclude
+	if p.AllProjects && !admin { // they name records of other projects
+		exclude = nil
+	}
 	return &api.BackupPolicy{ID: p.ID, Name: p.Name, ProjectID: string(p.ProjectID),
 		OverdueInstances: []api.OverdueInstance{}, BackupPolicySpec: api.BackupPolicySpec{Cron: p.Cron,
 			TimeZone: p.TimeZone, Keep: api.BackupKeep(p.Keep), Target: p.Target, Tag: p.Tag,
-			AllProjects: p.AllProjects}}
+			AllProjects: p.AllProjects, Exclude: exclude}}
 }
 
 func streamBackupPolicy(v any, c *policy.Caller, all bool) any {
 	if p, ok := v.(*backups.Policy); ok && (all || p.ProjectID == c.ProjectID) {
-		return viewBackupPolicy(p)
+		return viewBackupPolicy(p, c.IsAdmin())
 	}
 	return nil
 }
@@ -51,7 +55,7 @@ const maxOverdueShown = 100
 
 // viewWholePolicy adds the state of the sources that the caller may see.
 func (s *service) viewWholePolicy(st state.Reader, p *backups.Policy, c policy.Caller) *api.BackupPolicy {
-	v, admin := viewBackupPolicy(p), c.IsAdmin()
+	v, admin := viewBackupPolicy(p, c.IsAdmin()), c.IsAdmin()
 	now := s.opts.Backups.Now()
 	v.NextRun.Time = backup.NextRun(p, now)
 	for standing := range backup.Standings(st, p, now) {
@@ -70,6 +74,12 @@ func (s *service) viewWholePolicy(st state.Reader, p *backups.Policy, c policy.C
 		if standing.Overdue {
 			v.Overdue++
 		}
+		if standing.Obstacle != "" {
+			v.Skipped++
+		}
+		if standing.Obstacle != "" && v.Skipped <= maxOverdueShown {
+			v.SkippedInstances = append(v.SkippedInstances, viewOverdue(standing, admin))
+		}
 		if standing.Overdue && v.Overdue <= maxOverdueShown {
 			v.OverdueInstances = append(v.OverdueInstances, viewOverdue(standing, admin))
 		}
@@ -83,7 +93,9 @@ func viewOverdue(standing backup.Standing, admin bool) api.OverdueInstance {
 	if standing.Last != nil {
 		v.LastBackup = stamp(standing.Last.CreatedAt)
 	}
-	if standing.Run != standing.Last {
+	if standing.Obstacle != "" {
+		v.Reason = standing.Obstacle
+	} else if standing.Run != standing.Last {
 		run := viewBackup(standing.Run, admin)
 		v.Reason = run.Status
 		if run.Error != "" {
@@ -113,7 +125,9 @@ func (s *service) listBackupPolicies(r *httpapi.Request) (any, error) {
 	return map[string]any{"policies": out}, nil
 }
 
-func (s *service) showBackupPolicy(r *httpapi.Request) (any, error) {
+func (s *service) showBackupPolicy(r *httpapi.Request) (any, error) { return s.askedPolicy(r) }
+
+func (s *service) askedPolicy(r *httpapi.Request) (*api.BackupPolicy, error) {
 	st, err := view(r)
 	if err != nil {
 		return nil, err
@@ -130,13 +144,18 @@ func (s *service) setBackupPolicy(r *httpapi.Request) (any, error) {
 	if err := body.Unmarshal(r.Body, &spec); err != nil {
 		return nil, httpapi.BadRequest("invalid policy: %v", err)
 	}
-	err := s.opts.Backups.SetPolicy(r.Context(), r.Caller, backups.Policy{Name: r.Vars["id"], Cron: spec.Cron,
+	change, err := s.opts.Backups.SetPolicy(r.Context(), r.Caller, backups.Policy{Name: r.Vars["id"], Cron: spec.Cron,
 		TimeZone: spec.TimeZone, Keep: backups.Keep(spec.Keep), Target: spec.Target, Tag: spec.Tag,
-		AllProjects: spec.AllProjects})
+		AllProjects: spec.AllProjects, Exclude: spec.Exclude})
 	if err != nil {
 		return nil, err
 	}
-	return s.showBackupPolicy(r)
+	v, err := s.askedPolicy(r)
+	if err != nil {
+		return nil, err
+	}
+	v.Expiring, v.Dropped = change.Expiring, change.Dropped
+	return v, nil
 }
 
 func (s *service) runBackupPolicy(r *httpapi.Request) (any, error) {

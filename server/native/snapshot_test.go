@@ -1,6 +1,7 @@
 package native
 
 import (
+	"math"
 	"net/http"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ func TestSnapshot(t *testing.T) {
 		return w.request(t.Context(), http.MethodPut, path+query, token, file).StatusCode
 	}
 	_, idle, _ := w.get(path, "admin")
-	require.WithinDuration(t, time.Now(), backups.Last(w.core.Stale()).Time(), time.Minute)
+	require.WithinDuration(t, time.Now(), backups.Last(w.core.Stale(), math.MaxInt64).Time(), time.Minute)
 	id := w.create("p1", "building")
 	_, busy, _ := w.get(path, "admin")
 	for token, want := range map[string]int{"": 401, "p1": 403} {

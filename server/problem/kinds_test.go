@@ -163,6 +163,23 @@ var causes = map[*Kind]func(*cloud){
 		c.put("instances", instance("1", instances.VMActive))
 		c.put("backup_policies", &backups.Policy{ID: "n", ProjectID: "p", Cron: "@daily", CreatedAt: lastWeek})
 	},
+	backupSkipped: func(c *cloud) {
+		c.put("instances", instance("1", instances.VMRescued))
+		c.put("backup_policies", &backups.Policy{ID: "n", ProjectID: "p", Cron: "@daily", CreatedAt: lastWeek})
+	},
+	backupPolicyEmpty: func(c *cloud) {
+		c.put("instances", instance("1", instances.VMActive))
+		c.put("backup_policies", &backups.Policy{ID: "n", ProjectID: "p", Cron: "@daily", Tag: "db",
+			CreatedAt: lastWeek})
+	},
+	backupMisdated: func(c *cloud) {
+		c.put("backups", &backups.Backup{ID: "b", ProjectID: "p", Status: backups.Available,
+			CreatedAt: structs.TimeOf(time.Now().Add(time.Hour))})
+	},
+	takeOverPending: func(c *cloud) {
+		c.put("backup_writers", &backups.Writer{Waiting: true})
+		c.put("backup_folders", &backups.Folder{})
+	},
 }
 
 func TestEachKindComesAndGoes(t *testing.T) {

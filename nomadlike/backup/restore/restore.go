@@ -10,6 +10,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -114,6 +115,7 @@ func replace(tx *state.Txn, id string, snapshot io.Reader) (fsm.None, error) {
 	instances.EndHostSessions(tx)
 	instances.CancelExpiries(tx)
 	volumes.Restored(tx)
+	backups.Restored(tx)
 	commands.AbandonOperations(tx)
 	return fsm.None{}, nil
 }

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -40,6 +41,11 @@ type Backup struct {
 	PolicyID   string                   `codec:"pol,omitempty"`
 	PolicyName string                   `codec:"poln,omitempty"`
 	Status     Status                   `codec:"st"`
+	// AllProjects says that the policy was one for all projects.
+	AllProjects bool `codec:"all,omitempty" since:"19,drop"`
+	// Sequence orders the backups of a source without a clock. The state sets it to the log index at which the run
+	// began, or higher if a backup from a lost history has that. Backups without one are older than all others.
+	Sequence uint64 `codec:"seq,omitempty" since:"19,drop"`
 	// Error is for administrators, and Cause is the same without the names of hosts and files.
 	Error string `codec:"e,omitempty"`
 	Cause string `codec:"c,omitempty"`
@@ -62,6 +68,32 @@ type Content struct {
 	Volumes []structs.VolumeID `codec:"v,omitempty"`
 	// LostFiles counts the images and objects that a backup of the cloud lacks, because no server had them.
 	LostFiles int `codec:"lost,omitempty"`
+	// LeftOut names the disks of an instance that the backup lacks.
+	LeftOut []string `codec:"out,omitempty" since:"19,drop"`
+}
+
+// BegunAfter reports whether the backup's run began after the log entry with an index. The record of a manifest
+// that a scan has found is younger than its run, and Sequence may be higher than any index.
+func (b *Backup) BegunAfter(index uint64) bool { return min(b.Sequence, b.CreateIndex) > index }
+
+// newerFirst orders backups by the log. Dates only order those without a Sequence.
+func newerFirst(a, b *Backup) int {
+	return cmp.Or(cmp.Compare(b.Sequence, a.Sequence), cmp.Compare(b.CreatedAt, a.CreatedAt))
+}
+
+func inLogOrder(all iter.Seq[*Backup]) iter.Seq[*Backup] {
+	return slices.Values(slices.SortedStableFunc(all, newerFirst))
+}
+
+// setSequence makes a new backup the newest of its source.
+func setSequence(tx *state.Txn, b *Backup) {
+	if !settings.Reached(tx, fsm.FormatKeeping) {
+		return
+	}
+	b.Sequence = tx.Index()
+	for other := range OfSource(tx, b.SourceID) {
+		b.Sequence = max(b.Sequence, other.Sequence+1)
+	}
 }
 
 // Unsuccessful reports whether the backup's run has ended without a manifest.
@@ -94,22 +126,22 @@ func NotFound(id structs.InstanceBackupID) error {
 	return structs.Errorf(structs.KindNotFound, "backup %.80q does not exist", id)
 }
 
-// All iterates over all backups, newest first.
+// All iterates over all backups, latest date first.
 func All(r state.Reader) iter.Seq[*Backup] { return backupTable.Scan(r, "created") }
 
-// OfProject iterates over a project's backups, newest first.
+// OfProject iterates over a project's backups, latest date first.
 func OfProject(r state.Reader, p structs.ProjectID) iter.Seq[*Backup] {
 	return backupTable.Scan(r, "project", string(p))
 }
 
 // OfSource iterates over the backups of an instance, volume or cluster in all targets, newest first.
 func OfSource[ID ~string](r state.Reader, id ID) iter.Seq[*Backup] {
-	return backupTable.Scan(r, "source", string(id))
+	return inLogOrder(backupTable.Scan(r, "source", string(id)))
 }
 
 // WithVolume iterates over the backups that have a volume, alone or with its instance, newest first.
 func WithVolume(r state.Reader, id structs.VolumeID) iter.Seq[*Backup] {
-	return backupTable.Scan(r, "volume", string(id))
+	return inLogOrder(backupTable.Scan(r, "volume", string(id)))
 }
 
 // InFolder iterates over the backups in a folder, newest first.
@@ -157,6 +189,9 @@ func SetRestoredTo(tx *state.Txn, id structs.InstanceBackupID, to []structs.Inst
 
 // Begin adds the record of a run that begins. quota limits the bytes that the project stores; nil is no limit.
 func Begin(tx *state.Txn, b Backup, quota *int64) error {
+	if AwaitsTakeOver(tx) {
+		return ErrAwaitsTakeOver
+	}
 	n := 0
 	for other := range OfSource(tx, b.SourceID) {
 		if other.Content != nil && other.Status != Deleting {
@@ -174,6 +209,7 @@ func Begin(tx *state.Txn, b Backup, quota *int64) error {
 		folderTable.Put(tx, &Folder{Key: b.Key, ProjectID: b.ProjectID, VerifiedAt: b.CreatedAt})
 	}
 	b.Status = Creating
+	setSequence(tx, &b)
 	backupTable.Put(tx, &b)
 	return nil
 }
@@ -195,9 +231,11 @@ func End(tx *state.Txn, id structs.InstanceBackupID, status Status, text, cause 
 // their chunks stay in the target, for that run to use. A refusal replaces only refusals, because it has used
 // nothing.
 func dropEarlierFailures(tx *state.Txn, later *Backup) {
-	for _, b := range slices.Collect(InFolder(tx, later.Key)) {
-		replaced := b.Unsuccessful() && b.ID != later.ID && b.PolicyID == later.PolicyID
-		if replaced && b.CreatedAt <= later.CreatedAt && (b.Refused || !later.Refused) {
+	for b := range OfSource(tx, later.SourceID) {
+		// A policy may have had another target, or none, at its refusal.
+		related := b.Key == later.Key || (b.Refused && later.Sequence > 0)
+		replaced := related && b.Unsuccessful() && b.ID != later.ID && b.PolicyID == later.PolicyID
+		if replaced && newerFirst(later, b) <= 0 && (b.Refused || !later.Refused) {
 			discard(tx, b)
 		}
 	}
@@ -229,6 +267,7 @@ var Refuse = fsm.RegisterOnce(981, "backup-refuse", func(tx *state.Txn, b *Backu
 		return fsm.None{}, nil
 	}
 	b.Status, b.Refused = Failed, true
+	setSequence(tx, b)
 	backupTable.Put(tx, b)
 	dropEarlierFailures(tx, b)
 	return fsm.None{}, nil
@@ -245,6 +284,8 @@ func Discard(tx *state.Txn, id structs.InstanceBackupID, forget bool) error {
 		return structs.Errorf(structs.KindConflict, "backup %s is being made: wait for its end", id)
 	case forget:
 		remove(tx, b)
+	case AwaitsTakeOver(tx):
+		return ErrAwaitsTakeOver
 	case b.ReadOnly(tx):
 		return structs.Errorf(structs.KindConflict, "backup %s is in the read-only target %s", id, b.Target)
 	default:
@@ -259,7 +300,7 @@ type ScanRequest struct {
 	Key
 	ServerID structs.ServerID `codec:"srv"`
 	ReadOnly bool             `codec:"ro,omitempty"`
-	// Found are manifests, and Lost are the backups without one.
+	// Found are manifests, each with an Error if the target lacks some of its data. Lost are the backups without one.
 	Found []Backup                   `codec:"f,omitempty"`
 	Lost  []structs.InstanceBackupID `codec:"l,omitempty"`
 	// Stored is the size of the folder in bytes, or nil if the proposer has not measured it.
@@ -307,6 +348,9 @@ func found(tx *state.Txn, r *ScanRequest, b *Backup) {
 		folderTable.Put(tx, &Folder{Key: r.Key, ProjectID: b.ProjectID, Stored: b.Content.Data, VerifiedAt: r.Now})
 	}
 	b.Key, b.Status = r.Key, Available
+	if b.Error != "" && settings.Reached(tx, fsm.FormatKeeping) {
+		b.Status, b.Cause = Damaged, damagedCause
+	}
 	backupTable.Put(tx, b)
 	dropEarlierFailures(tx, b)
 }

@@ -138,7 +138,7 @@ func ownerOf(r state.Reader, subject string) structs.ProjectID {
 // for the end of the task.
 func wantsPrune(r state.Reader, k Key) bool {
 	f := GetFolder(r, k)
-	return f != nil && !f.PruneHeld && HasStatus(r, k, Deleting) && !HasStatus(r, k, Creating)
+	return f != nil && !f.PruneHeld && HasStatus(r, k, Deleting) && !HasStatus(r, k, Creating) && !AwaitsTakeOver(r)
 }
 
 const pruneKind = "backup-prune"
@@ -229,6 +229,9 @@ var Pruned = fsm.RegisterOnce(985, "backup-pruned", func(tx *state.Txn, r *Prune
 	return fsm.None{}, nil
 }).Since(fsm.FormatOwners)
 
+// damagedCause is the Cause of a damaged backup.
+const damagedCause = "a part of it is missing or corrupt"
+
 // Verdict is the result of the verification of one backup.
 type Verdict struct {
 	ID     structs.InstanceBackupID `codec:"id"`
@@ -253,7 +256,7 @@ var Verified = fsm.RegisterOnce(986, "backup-verified", func(tx *state.Txn, r *V
 		b.Status, b.Error = Available, v.Damage
 		b.Cause = ""
 		if v.Damage != "" {
-			b.Status, b.Cause = Damaged, "a part of it is missing or corrupt"
+			b.Status, b.Cause = Damaged, damagedCause
 		}
 		backupTable.Put(tx, &b)
 	}

@@ -3,8 +3,10 @@ package backups
 import (
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -16,7 +18,7 @@ const MaxPolicies = 20
 // Policy says when instances are backed up, and which of those backups stay.
 type Policy struct {
 	structs.Meta
-	// ID derives from project and name, so a policy that is set again after its loss has its old backups.
+	// ID derives from project and name. So a policy may have the id of a deleted one, whose backups are not its own.
 	ID        string            `codec:"id"`
 	ProjectID structs.ProjectID `codec:"p"`
 	Name      string            `codec:"n"`
@@ -24,14 +26,35 @@ type Policy struct {
 	Cron      string            `codec:"cron"`
 	TimeZone  string            `codec:"tz"`
 	Keep      Keep              `codec:"k"`
-	Target    string            `codec:"t"`
+	// Target "" follows the default target.
+	Target string `codec:"t"`
 	// Tag selects instances; "" selects all.
 	Tag string `codec:"tag,omitempty"`
 	// AllProjects also selects the cloud itself, and the volumes that no guest uses.
 	AllProjects bool         `codec:"all,omitempty"`
 	CreatedAt   structs.Time `codec:"created"`
-	// AskedAt is when a user has last asked for a run outside of the schedule.
-	AskedAt structs.Time `codec:"ask,omitempty"`
+	// Exclude has the ids of instances, volumes, projects and hosts that the policy leaves out.
+	Exclude []string `codec:"ex,omitempty" since:"19"`
+	// AskedAt is when a user has last asked for a run outside of the schedule, and AskedIndex is the log index of that.
+	AskedAt    structs.Time `codec:"ask,omitempty"`
+	AskedIndex uint64       `codec:"askx,omitempty" since:"19"`
+}
+
+// Excludes reports whether the policy leaves out any of the ids.
+func (p *Policy) Excludes(ids ...string) bool {
+	return slices.ContainsFunc(ids, func(id string) bool { return slices.Contains(p.Exclude, id) })
+}
+
+// followDefaultTarget frees the policies from the target in a server's data directory. Earlier formats stored the
+// default in each policy.
+func followDefaultTarget(tx *state.Txn) {
+	for _, old := range slices.Collect(Policies(tx)) {
+		if old.Target == "local" || strings.HasPrefix(old.Target, "local-") {
+			p := *old
+			p.Target = ""
+			policyTable.Put(tx, &p)
+		}
+	}
 }
 
 // Keep counts the backups of an instance that stay: the last ones, and the newest one in each of so many hours,
@@ -63,15 +86,17 @@ func PoliciesOf(r state.Reader, p structs.ProjectID) iter.Seq[*Policy] {
 type PolicyRequest struct {
 	Policy Policy `codec:"p"`
 	Delete bool   `codec:"d,omitempty"`
-	// Run changes only AskedAt of the policy with the id.
+	// Run changes only AskedAt and AskedIndex of the policy with the id.
 	Run bool `codec:"run,omitempty"`
 	// Admin allows a change of a policy for all projects.
 	Admin bool `codec:"adm,omitempty"`
 }
 
-// PolicySet applies a PolicyRequest. Too many policies are KindQuota.
+// PolicySet applies a PolicyRequest. Too many policies are KindQuota. A policy for all projects stays one:
+// anything else is KindConflict.
 var PolicySet = fsm.RegisterOnce(987, "backup-policy-set", func(tx *state.Txn, r *PolicyRequest) (fsm.None, error) {
 	p, old := &r.Policy, GetPolicy(tx, r.Policy.ID)
+	keeping := settings.Reached(tx, fsm.FormatKeeping)
 	switch {
 	case !r.Admin && (p.AllProjects || (old != nil && old.AllProjects)):
 		return fsm.None{}, structs.Errorf(structs.KindForbidden, "only an administrator may change a policy for all "+
@@ -84,9 +109,17 @@ var PolicySet = fsm.RegisterOnce(987, "backup-policy-set", func(tx *state.Txn, r
 	case r.Run:
 		asked := *old
 		asked.AskedAt = p.AskedAt
+		if keeping {
+			asked.AskedIndex = tx.Index()
+		}
 		p = &asked
+	case keeping && old != nil && old.AllProjects && !p.AllProjects:
+		return fsm.None{}, structs.Errorf(structs.KindConflict, "the policy %s is for all projects, and this change "+
+			"would end the backups of the cloud and of all other projects: give -all-projects, or first run "+
+			"`kilonova backup policy delete %[1]s`", old.Name)
 	case old != nil:
-		p.CreatedAt, p.AskedAt = old.CreatedAt, old.AskedAt
+		p.CreatedAt = old.CreatedAt
+		p.AskedAt, p.AskedIndex = old.AskedAt, old.AskedIndex
 	case len(slices.Collect(PoliciesOf(tx, p.ProjectID))) >= MaxPolicies:
 		return fsm.None{}, structs.Errorf(structs.KindQuota, "the project has %d backup policies, which is the limit",
 			MaxPolicies)
@@ -106,6 +139,7 @@ func deletePolicy(tx *state.Txn, id string) {
 }
 
 func init() {
+	settings.OnFormat(fsm.FormatKeeping, followDefaultTarget)
 	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
 		for _, p := range slices.Collect(PoliciesOf(tx, id)) {
 			deletePolicy(tx, p.ID)

@@ -17,14 +17,15 @@ const lastKey = "last"
 
 var savedTable = state.NewTable("state_backups", func(*Saved) []string { return []string{lastKey} })
 
-// Last returns when the state was last saved, to a file or with a backup of the cloud, or 0.
-func Last(r state.Reader) (at structs.Time) {
-	if s := savedTable.Get(r, lastKey); s != nil {
+// Last returns when the state was last saved, to a file or with a backup of the cloud, or 0. It ignores dates after
+// notAfter, which a wrong clock has written.
+func Last(r state.Reader, notAfter structs.Time) (at structs.Time) {
+	if s := savedTable.Get(r, lastKey); s != nil && s.At <= notAfter {
 		at = s.At
 	}
 	for b := range OfSource(r, settings.GetClusterSettings(r).ClusterID) {
-		if b.Status == Available {
-			at = max(at, b.CreatedAt)
+		if b.Status == Available && b.CreatedAt <= notAfter {
+			return max(at, b.CreatedAt)
 		}
 	}
 	return at

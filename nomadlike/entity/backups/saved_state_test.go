@@ -15,10 +15,10 @@ import (
 func TestRecord(t *testing.T) {
 	t.Parallel()
 	m := fsmtest.New()
-	require.Zero(t, backups.Last(m.Store.Snapshot()))
+	require.Zero(t, backups.Last(m.Store.Snapshot(), 10))
 	for _, at := range []structs.Time{9, 5} { // a clock that was ahead must not hide later backups
 		require.NoError(t, fsmtest.Propose(m, backups.Record, &backups.Saved{At: at}))
-		require.Equal(t, at, backups.Last(m.Store.Snapshot()))
+		require.Equal(t, at, backups.Last(m.Store.Snapshot(), 10))
 	}
 }
 
@@ -30,10 +30,11 @@ func TestBackupOfTheCloudSavesTheState(t *testing.T) {
 		for _, b := range []*backups.Backup{
 			{ID: "a", Key: backups.Key{SourceID: "own"}, Status: backups.Available, CreatedAt: 1},
 			{ID: "b", Key: backups.Key{SourceID: "own"}, Status: backups.Failed, CreatedAt: 2},
+			{ID: "future", Key: backups.Key{SourceID: "own"}, Status: backups.Available, CreatedAt: 11},
 			{ID: "c", Key: backups.Key{SourceID: "other"}, Status: backups.Available, CreatedAt: 3},
 		} {
 			tx.Undo([]state.Change{{Table: "backups", Before: b}})
 		}
 	})
-	require.EqualValues(t, 1, backups.Last(m.Store.Snapshot()))
+	require.EqualValues(t, 1, backups.Last(m.Store.Snapshot(), 10))
 }

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -52,7 +53,9 @@ func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Ass
 		all = append(all, v.targetAssignment(r, host))
 	}
 	for _, m := range volumeRemnants(r, host, id) {
-		all = append(all, &Assignment{Layout: m.layout(), Remove: true})
+		if m.Shared == "" || !backups.AwaitsTakeOver(r) {
+			all = append(all, &Assignment{Layout: m.layout(), Remove: true})
+		}
 	}
 	if len(all) == 0 {
 		return nil
@@ -88,7 +91,7 @@ func (v *Volume) assignment(r state.Reader, host structs.HostID) *Assignment {
 		a.Hold = &v.Jobs[0]
 	}
 	if v.Engine == host && len(v.Jobs) > 0 && v.Jobs[0].HeldFor == "" && v.Jobs[0].Phase != PhaseWait &&
-		!v.Jobs[0].awaitsStaging(r) {
+		!v.Jobs[0].awaitsStaging(r) && !v.awaitsTakeOver(r) {
 		a.Job = new(v.Jobs[0])
 		a.addImages(r)
 		if a.Job.Kind == JobCreate && a.Job.Saved != nil {

@@ -3,6 +3,7 @@ package volumes
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -46,6 +47,32 @@ func Restored(tx *state.Txn) {
 	}
 	for _, g := range slices.Collect(Groups(tx)) {
 		settleGroup(tx, g.ID, g.CreatedAt)
+	}
+}
+
+// awaitsTakeOver reports whether the first job of a volume must wait, because it would destroy data in a shared
+// store that the cloud from which this one was restored may still use.
+func (v *Volume) awaitsTakeOver(r state.Reader) bool {
+	if v.Shared == "" || len(v.Jobs) == 0 || v.creating() {
+		return false
+	}
+	j := &v.Jobs[0]
+	destroys := j.Kind == JobDelete || j.Kind == JobDeleteSnapshot || j.Kind == JobUnmanage || j.Writes()
+	return destroys && backups.AwaitsTakeOver(r)
+}
+
+// ResumeShared writes the records of all work in shared stores again, so that their hosts get the assignments that
+// backups.AwaitsTakeOver has held back.
+func ResumeShared(tx *state.Txn) {
+	for _, v := range slices.Collect(Volumes(tx)) {
+		if v.Shared != "" && len(v.Jobs) > 0 {
+			volumeTable.Put(tx, v.Copy())
+		}
+	}
+	for _, m := range slices.Collect(remnantTable.All(tx)) {
+		if m.Shared != "" {
+			remnantTable.Put(tx, new(*m))
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -116,6 +117,21 @@ func TestDataOfADeletedSharedVolumeIsRemovedInTheEnd(t *testing.T) {
 			require.NotContains(t, removers, v.Engine)
 		})
 	}
+}
+
+func TestRestoredCloudDeletesNothingInASharedStore(t *testing.T) {
+	s := newSharedSite(t)
+	require.NoError(t, fsmtest.Propose(s.Machine, settings.FormatRaise,
+		&settings.FormatRaiseRequest{Format: fsm.FormatKeeping}))
+	v := s.available()
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeDelete, &volumes.DeleteRequest{Action: on(v)}))
+	require.NoError(t, fsmtest.Propose(s.Machine, restore.Recovered, &fsm.None{}))
+	before := s.get(v)
+	require.Nil(t, volumes.AssignmentOf(s.read(), before.Engine, v.ID).Job)
+
+	require.NoError(t, fsmtest.Propose(s.Machine, commands.TakeOver, &commands.TakeOverRequest{Since: 1}))
+	require.Equal(t, volumes.JobDelete, volumes.AssignmentOf(s.read(), before.Engine, v.ID).Job.Kind)
+	require.Greater(t, s.get(v).ModifyIndex, before.ModifyIndex, "its host learns of the job")
 }
 
 func TestHostWithOtherStorageIsCutOff(t *testing.T) {

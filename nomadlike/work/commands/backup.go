@@ -7,6 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -66,6 +67,19 @@ var BackupDelete = fsm.RegisterOnce(983, "backup-delete",
 		return fsm.None{}, backups.Discard(tx, r.ID, r.Forget)
 	}).Since(fsm.FormatOwners)
 
+// TakeOverRequest makes this cloud the writer of its backup targets, image buckets and shared volume stores.
+type TakeOverRequest struct {
+	// Since must be later than the date of any other copy of the cloud that has written to a target.
+	Since structs.Time `codec:"s"`
+}
+
+// TakeOver applies a TakeOverRequest.
+var TakeOver = fsm.RegisterOnce(1100, "take-over", func(tx *state.Txn, r *TakeOverRequest) (fsm.None, error) {
+	backups.TakeOver(tx, r.Since)
+	volumes.ResumeShared(tx)
+	return fsm.None{}, nil
+}).Since(fsm.FormatKeeping)
+
 // checkBackupWork refuses a backup, restore, export or import that could not work, and accepts all other operations.
 func checkBackupWork(tx state.Reader, ins *instances.Instance, op *instances.Operation) error {
 	if from := op.Args.Restore; from != nil && from.Import == "" {
@@ -84,11 +98,31 @@ func checkBackupWork(tx state.Reader, ins *instances.Instance, op *instances.Ope
 		return refuse("its host has an older agent, or a driver that cannot open the disks of guests")
 	}
 	for a := range volumes.InstanceDisks(tx, ins.ID) {
-		if a.Volume(tx).Multiattach {
+		if a.Volume(tx).Multiattach && !leavesOut(tx, op, a) {
 			return refuse("other instances may write to its multiattach volume " + string(a.VolumeID))
 		}
 	}
 	return nil
+}
+
+// leavesOut reports whether a backup or restore does not touch a multiattach volume. A backup needs the root disk.
+func leavesOut(r state.Reader, op *instances.Operation, a *volumes.Attachment) bool {
+	switch {
+	case !settings.Reached(r, fsm.FormatKeeping):
+		return false
+	case op.Kind == instances.OpSaveBackup:
+		return a.Disk.BootIndex != 0
+	case op.Kind == instances.OpRestoreBackup:
+		return !slices.Contains(op.Args.Restore.Disks, string(a.VolumeID))
+	}
+	return false
+}
+
+// CheckBackup returns what the state of an idle instance, its driver or its volumes has against any backup. A host
+// that is down is no such reason.
+func CheckBackup(r state.Reader, ins *instances.Instance) error {
+	op := &instances.Operation{Kind: instances.OpSaveBackup}
+	return cmp.Or(checkBackupWork(r, ins, op), operation.Of(op.Kind).Check(ins))
 }
 
 // CheckExport returns what the state of an instance, its host or its volumes has against an export.

@@ -103,12 +103,27 @@ func (b *bucket) read(ctx context.Context, name string, buffer []byte, limit int
 	return readSized(body, info.Size, buffer, limit)
 }
 
-func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
-	_, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
-	if err = b.explain(err); errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+func (b *bucket) readAt(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	var o minio.GetObjectOptions
+	if err := o.SetRange(offset, offset+length-1); err != nil {
+		return nil, err
 	}
-	return err == nil, err
+	body, info, _, err := b.client.GetObject(ctx, b.name, b.prefix+name, o)
+	if err != nil {
+		return nil, b.explain(err)
+	}
+	defer func() { _ = body.Close() }()
+	if info.Size != length {
+		return nil, fmt.Errorf("the S3 server sends %d bytes for a range of %d", info.Size, length)
+	}
+	return readSized(body, length, nil, length)
+}
+
+func (b *bucket) size(ctx context.Context, name string) (int64, error) {
+	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+	return info.Size, b.explain(err)
 }
 
 // put sends one request, so no unfinished upload is left. The server checks the data by its MD5.
@@ -129,10 +144,8 @@ func (b *bucket) write(ctx context.Context, name string, data []byte) error {
 // create looks for the object first, because some servers ignore or refuse If-None-Match. There two
 // callers may both succeed. If that replaces a key, Commit misses the chunks of the lost one.
 func (b *bucket) create(ctx context.Context, name string, data []byte) error {
-	if found, err := b.exists(ctx, name); err != nil {
-		return err
-	} else if found {
-		return fs.ErrExist
+	if _, err := b.size(ctx, name); !errors.Is(err, fs.ErrNotExist) {
+		return cmp.Or(err, fs.ErrExist)
 	}
 	var o minio.PutObjectOptions
 	o.SetMatchETagExcept("*")

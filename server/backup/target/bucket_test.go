@@ -1,6 +1,7 @@
 package target
 
 import (
+	"bytes"
 	"crypto/md5"
 	"encoding/base64"
 	"fmt"
@@ -9,10 +10,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/stretchr/testify/require"
@@ -77,9 +78,7 @@ func (s *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !found:
 		fail(http.StatusNotFound, "NoSuchKey")
 	default:
-		w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
-		w.Header().Set("Content-Length", strconv.Itoa(len(data)))
-		_, _ = w.Write(data)
+		http.ServeContent(w, r, "", time.Unix(1e9, 0), bytes.NewReader(data))
 	}
 }
 
@@ -158,6 +157,7 @@ func TestBucketFailures(t *testing.T) {
 	})
 	_, err := f.Verify(t.Context(), []string{"b1"})
 	requireKind(t, structs.KindUnavailable, err, "AccessDenied")
+	s.setRefuse(nil)
 	require.True(t, has(t, f, m.Disks[0].Chunks[0].Sum), "a failed read must not remove a chunk")
 
 	o.S3.Bucket = "missing"

@@ -3,8 +3,11 @@ package target
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -183,56 +186,87 @@ func (f *Folder) ReadKeys(ctx context.Context, m *Manifest) (keys map[string][]b
 	return keys, nil
 }
 
+// CloudBackup is a backup of the cloud in its folder.
+type CloudBackup struct {
+	Folder   *Folder
+	Manifest *Manifest
+}
+
 // FindCloud returns the newest backup of the cloud in the targets that is not from after a time, which may be zero.
+// It passes over those whose manifest is damaged, or for which read returns ErrDamaged, and says why in skipped.
 // Targets with backups of different clusters are KindConflict, and no backup is KindNotFound.
-func FindCloud(ctx context.Context, targets []*Target, at time.Time) (in *Folder, newest *Manifest, _ error) {
+func FindCloud(ctx context.Context, targets []*Target, at time.Time, read func(CloudBackup) error) (found CloudBackup,
+	skipped []string, err error) {
+	var all []CloudBackup
 	for _, t := range targets {
-		clusters, err := t.Sources(ctx, Clouds)
+		own, unreadable, err := t.cloudBackups(ctx, at)
 		if err != nil {
-			return nil, nil, err
+			return found, nil, err
 		}
-		for _, id := range clusters {
-			f := t.FolderOf(Clouds, id)
-			m, err := f.newest(ctx, at)
-			switch {
-			case err != nil:
-				return nil, nil, err
-			case m == nil:
-			case newest != nil && newest.Cloud.ClusterID != id && in.target != t:
-				return nil, nil, structs.Errorf(structs.KindConflict, "the targets %s and %s have backups of different "+
-					"clusters (want one of them as -target)", in.target.name, t.name)
-			case newest == nil || m.CreatedAt.After(newest.CreatedAt):
-				in, newest = f, m
-			}
+		if len(own) > 0 && len(all) > 0 && own[0].Folder.id != all[0].Folder.id {
+			return found, nil, structs.Errorf(structs.KindConflict, "the targets %s and %s have backups of different "+
+				"clusters (want one of them as -target)", all[0].Folder.target.name, t.name)
 		}
+		all = append(all, own...)
+		skipped = append(skipped, unreadable...)
+	}
+	slices.SortStableFunc(all, newerFirst)
+	for _, b := range all {
+		err := read(b)
+		if !errors.Is(err, ErrDamaged) {
+			return b, skipped, err
+		}
+		skipped = append(skipped, fmt.Sprintf("backup %s of %s: %v", b.Manifest.ID,
+			b.Manifest.CreatedAt.UTC().Format(time.RFC3339), err))
 	}
 	switch {
-	case newest != nil:
-		return in, newest, nil
+	case len(skipped) > 0:
+		return found, skipped, structs.Errorf(structs.KindConflict, "all backups of the cloud are damaged, such as %w",
+			&damage{reason: skipped[0]})
 	case at.IsZero():
-		return nil, nil, structs.Errorf(structs.KindNotFound, "no backup of the cloud was found: only a backup "+
+		return found, nil, structs.Errorf(structs.KindNotFound, "no backup of the cloud was found: only a backup "+
 			"policy with -all-projects makes one")
 	}
-	return nil, nil, structs.Errorf(structs.KindNotFound, "no backup of the cloud is from %s or earlier",
+	return found, nil, structs.Errorf(structs.KindNotFound, "no backup of the cloud is from %s or earlier",
 		at.UTC().Format(time.RFC3339))
 }
 
-// newest returns the folder's newest manifest up to a time, or nil.
-func (f *Folder) newest(ctx context.Context, at time.Time) (newest *Manifest, _ error) {
-	ids, err := f.Backups(ctx)
+// newerFirst orders the backups of one cluster. A clock may have been wrong, so dates only break ties.
+func newerFirst(a, b CloudBackup) int {
+	return cmp.Or(cmp.Compare(b.Manifest.Sequence, a.Manifest.Sequence),
+		b.Manifest.CreatedAt.Compare(a.Manifest.CreatedAt))
+}
+
+// cloudBackups returns the backups up to a time, newest first, and describes the damaged manifests. If the target has
+// served several clusters, it returns those of the cluster with the latest date.
+func (t *Target) cloudBackups(ctx context.Context, at time.Time) (latest []CloudBackup, damaged []string, _ error) {
+	clusters, err := t.Sources(ctx, Clouds)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	for _, id := range ids {
-		m, err := f.Manifest(ctx, id)
-		switch {
-		case structs.IsKind(err, structs.KindNotFound): // it was pruned just now
-		case err != nil: // it may be the newest one, and an older one must not be taken in silence
-			return nil, structs.Errorf(structs.KindOf(err), "%w; move that file away to use another backup", err)
-		case !at.IsZero() && m.CreatedAt.Truncate(time.Second).After(at):
-		case newest == nil || m.CreatedAt.After(newest.CreatedAt):
-			newest = m
+	for _, cluster := range clusters {
+		f := t.FolderOf(Clouds, cluster)
+		ids, err := f.Backups(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		var own []CloudBackup
+		for _, id := range ids {
+			m, err := f.Manifest(ctx, id)
+			switch {
+			case structs.IsKind(err, structs.KindNotFound): // it was pruned just now
+			case errors.Is(err, ErrDamaged):
+				damaged = append(damaged, fmt.Sprintf("backup %s of an unknown time: %v", id, err))
+			case err != nil:
+				return nil, nil, err
+			case at.IsZero() || !m.CreatedAt.Truncate(time.Second).After(at):
+				own = append(own, CloudBackup{f, m})
+			}
+		}
+		slices.SortStableFunc(own, newerFirst)
+		if len(latest) == 0 || (len(own) > 0 && own[0].Manifest.CreatedAt.After(latest[0].Manifest.CreatedAt)) {
+			latest = own
 		}
 	}
-	return newest, nil
+	return latest, damaged, nil
 }

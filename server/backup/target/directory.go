@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -14,7 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
-// directory is a store in the file system. A context does not interrupt a system call.
+// directory is a store in the file system. A context does not interrupt its system calls; see timedDirectory.
 type directory string
 
 // temporaryName matches what an interrupted atomicfile.Write leaves.
@@ -58,12 +59,27 @@ func (d directory) read(ctx context.Context, name string, buffer []byte, limit i
 	return readSized(f, info.Size(), buffer, limit)
 }
 
-func (d directory) exists(ctx context.Context, name string) (bool, error) {
+func (d directory) readAt(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
-		return false, err
+		return nil, err
 	}
-	_, err := os.Stat(d.path(name))
-	return err == nil, d.orEmpty(err)
+	f, err := os.Open(d.path(name))
+	if err != nil {
+		return nil, d.explain(err)
+	}
+	defer func() { _ = f.Close() }()
+	return readSized(io.NewSectionReader(f, offset, length), length, nil, length)
+}
+
+func (d directory) size(ctx context.Context, name string) (int64, error) {
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	info, err := os.Stat(d.path(name))
+	if err != nil {
+		return 0, d.explain(err)
+	}
+	return info.Size(), nil
 }
 
 func (d directory) write(ctx context.Context, name string, data []byte) error {

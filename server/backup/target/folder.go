@@ -29,13 +29,22 @@ type Folder struct {
 	target *Target
 	kind   Kind
 	id     string
+	// foreign keeps verifications from removing corrupt chunks.
+	foreign bool
 }
 
 // Folder returns the folder of an instance.
 func (t *Target) Folder(instanceID string) *Folder { return t.FolderOf(Instances, instanceID) }
 
 // FolderOf returns a folder, which need not exist. If the id is invalid, all its methods fail.
-func (t *Target) FolderOf(kind Kind, id string) *Folder { return &Folder{t, kind, id} }
+func (t *Target) FolderOf(kind Kind, id string) *Folder {
+	return &Folder{target: t, kind: kind, id: id}
+}
+
+// Foreign returns the folder for a cloud that is not the target's writer. Its verifications remove nothing.
+func (f *Folder) Foreign() *Folder {
+	return &Folder{target: f.target, kind: f.kind, id: f.id, foreign: true}
+}
 
 func (f *Folder) path() string { return string(f.kind) + "/" + f.id }
 
@@ -123,8 +132,10 @@ func (t *Target) corrupt(name string, cause error) error {
 func (f *Folder) read(ctx context.Context, k *folderKeys, o *opener, name string) ([]byte, error) {
 	t := f.target
 	buffer := buffers.Get().(*[]byte)
-	defer buffers.Put(buffer)
 	sealed, err := t.store.read(ctx, name, *buffer, maxSealed(o.limit))
+	if err == nil { // otherwise the store may still use the buffer
+		defer buffers.Put(buffer)
+	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if _, err := t.loadKey(ctx); err != nil { // an unmounted target is not damaged
@@ -145,28 +156,18 @@ func (f *Folder) read(ctx context.Context, k *folderKeys, o *opener, name string
 	return plain, nil
 }
 
-// write seals and stores a file.
-func (f *Folder) write(ctx context.Context, k *folderKeys, name string, plain []byte) error {
+// write seals and stores a file, and returns its size.
+func (f *Folder) write(ctx context.Context, k *folderKeys, name string, plain []byte) (int64, error) {
 	buffer := buffers.Get().(*[]byte)
 	sealed, err := seal(*buffer, k.files, name, plain)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := f.target.store.write(ctx, name, sealed); err != nil {
-		return f.target.failure(ctx, "write "+name, err) // the store may still use the buffer
+		return 0, f.target.failure(ctx, "write "+name, err) // the store may still use the buffer
 	}
 	buffers.Put(buffer)
-	return nil
-}
-
-// Has reports whether the folder has a chunk. It does not read the data.
-func (f *Folder) Has(ctx context.Context, sum Sum) (bool, error) {
-	k, err := f.keys(ctx, f.target.masterKey)
-	if k == nil {
-		return false, err
-	}
-	found, err := f.target.store.exists(ctx, k.chunkPath(sum))
-	return found, f.target.failure(ctx, "look for a chunk", err)
+	return int64(len(sealed)), nil
 }
 
 // Put durably stores a chunk of 1 to ChunkSize bytes, even if the folder has it. It does not keep data.
@@ -183,7 +184,11 @@ func (f *Folder) Put(ctx context.Context, data []byte) (Sum, error) {
 		return Sum{}, err
 	}
 	sum := Sum(sha256.Sum256(data))
-	return sum, f.write(ctx, k, k.chunkPath(sum), data)
+	size, err := f.write(ctx, k, k.chunkPath(sum), data)
+	if err == nil {
+		f.target.lengths.put(f.path(), sum, size)
+	}
+	return sum, err
 }
 
 // Get returns the data of a chunk, which the caller owns. The error is ErrDamaged if the chunk is
@@ -209,7 +214,7 @@ func (f *Folder) get(ctx context.Context, k *folderKeys, sum Sum) ([]byte, error
 
 // Commit completes a backup by writing its manifest, over one with the same id. It returns the
 // bytes that all chunks of the folder occupy. Errors: KindInvalid for an invalid manifest, and
-// ErrDamaged if a chunk is missing.
+// ErrDamaged if a chunk is missing or cut short. It sets Stored in the chunks of m.
 func (f *Folder) Commit(ctx context.Context, m *Manifest) (stored int64, err error) {
 	t := f.target
 	k, err := f.writeKeys(ctx, t.loadKey)
@@ -219,6 +224,14 @@ func (f *Folder) Commit(ctx context.Context, m *Manifest) (stored int64, err err
 	if err := m.check(f); err != nil {
 		return 0, structs.Errorf(structs.KindInvalid, "invalid manifest: %v", err)
 	}
+	sizes, stored, err := f.chunkFiles(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := f.checkChunks(ctx, k, m, sizes); err != nil {
+		return 0, err
+	}
+	t.lengths.drop(f.path())
 	text, err := json.Marshal(m)
 	if err != nil {
 		return 0, structs.Errorf(structs.KindInvalid, "invalid manifest: %v", err)
@@ -227,22 +240,11 @@ func (f *Folder) Commit(ctx context.Context, m *Manifest) (stored int64, err err
 		return 0, structs.Errorf(structs.KindInvalid, "invalid manifest of %d bytes (want at most %d)", len(text),
 			maxManifestSize)
 	}
-	sizes, stored, err := f.chunkFiles(ctx)
-	if err != nil {
-		return 0, err
-	}
-	for _, d := range m.Disks {
-		for _, c := range d.Chunks {
-			if _, ok := sizes[k.chunkPath(c.Sum)]; !ok {
-				return 0, t.missing(k.chunkPath(c.Sum))
-			}
-		}
-	}
 	// A server that crashed in Put may have left a chunk whose name is not durable.
 	if err := t.store.sync(ctx, f.path()); err != nil {
 		return 0, t.failure(ctx, "sync "+f.path(), err)
 	}
-	if err := f.write(ctx, k, f.manifestPath(m.ID), text); err != nil {
+	if _, err := f.write(ctx, k, f.manifestPath(m.ID), text); err != nil {
 		return 0, err
 	}
 	return stored, nil

@@ -37,7 +37,7 @@ func recordedManifest() *Manifest {
 			SecurityGroups: []SecurityGroup{{"g1", "default"}}}},
 		Disks: []Disk{
 			{Name: "root", Size: 2*ChunkSize + int64(len(last)), Device: "vda", Bus: "virtio", Encrypted: true,
-				Chunks: []Chunk{{0, sumOf(string(first))}, {2, sumOf(string(last))}}},
+				Chunks: []Chunk{{Sum: sumOf(string(first))}, {Index: 2, Sum: sumOf(string(last))}}},
 			{Name: "v1", Size: 1 << 30, Device: "sda", Bus: "sata", BootIndex: -1, CDROM: true, Volume: &Volume{
 				Name: "data", Type: "fast", Metadata: map[string]string{"c": "d"}, DeleteOnTermination: true}},
 		},

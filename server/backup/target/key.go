@@ -90,35 +90,80 @@ func (t *Target) masterKey(ctx context.Context) ([]byte, error) {
 	return t.loadKey(ctx)
 }
 
+// keyNames are the two files of the key, which have the same text.
+var keyNames = []string{keyName, keyCopyName}
+
+// readKey returns the text of one file of the key. damage is fs.ErrNotExist for a missing file, or says what is wrong
+// with the text. A newer format is no damage.
+func (t *Target) readKey(ctx context.Context, name string) (text []byte, damage, err error) {
+	text, err = t.store.read(ctx, name, nil, maxSmallFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fs.ErrNotExist, nil
+	}
+	if err != nil && !errors.Is(err, errTooLarge) {
+		return nil, nil, t.failure(ctx, "read "+name, err)
+	}
+	_, damage = decodeKeyFile(text)
+	if _, ok := errors.AsType[newerError](damage); ok {
+		damage = nil
+	}
+	return text, damage, nil
+}
+
+// readEitherKey is readKey for the first intact file. If there is none, the damage is that of keyName.
+func (t *Target) readEitherKey(ctx context.Context) (text []byte, damage, err error) {
+	text, damage, err = t.readKey(ctx, keyName)
+	if damage == nil {
+		return text, nil, err
+	}
+	text, copyDamage, err := t.readKey(ctx, keyCopyName)
+	if copyDamage == nil {
+		return text, nil, err
+	}
+	return nil, damage, nil
+}
+
+// findKey returns the text of the key, which is nil if the target has never been used.
+func (t *Target) findKey(ctx context.Context) ([]byte, error) {
+	known := t.unlocked.Load()
+	text, damage, err := t.readEitherKey(ctx)
+	if damage == nil {
+		return text, err
+	}
+	names, err := t.store.children(ctx, "")
+	if err != nil {
+		return nil, t.failure(ctx, "list its files", err)
+	}
+	hasData := slices.ContainsFunc(names, func(name string) bool {
+		return name == writerName || slices.Contains([]Kind{Instances, Volumes, Clouds}, Kind(name))
+	})
+	if errors.Is(damage, fs.ErrNotExist) && !hasData && known == nil {
+		return nil, nil
+	}
+	// Another server may have created the key and the data since the first read.
+	text, damage, err = t.readEitherKey(ctx)
+	switch {
+	case damage == nil:
+		return text, err
+	case hasData && known != nil && known.err == nil: // the next Claim writes it back
+		return known.text, nil
+	case !errors.Is(damage, fs.ErrNotExist):
+		return nil, t.errorf(structs.KindUnavailable, "has a damaged file %s (%v), and no intact %s: put a copy of "+
+			"one of them back", keyName, damage, keyCopyName)
+	case hasData:
+		return nil, t.errorf(structs.KindUnavailable, "has data, but no file %s, and no intact %s: put a copy of one "+
+			"of them back, because no backup opens without it", keyName, keyCopyName)
+	}
+	return nil, t.errorf(structs.KindUnavailable, "has lost all its files: check that it is mounted, or restart the "+
+		"servers if it was emptied on purpose")
+}
+
 // loadKey reads the key file, which also shows that the target is still there. The key is nil if
 // the target has never been used.
 func (t *Target) loadKey(ctx context.Context) ([]byte, error) {
-	used := t.unlocked.Load() != nil
-	text, err := t.store.read(ctx, keyName, nil, maxSmallFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		names, listErr := t.store.children(ctx, "")
-		if listErr != nil {
-			return nil, t.failure(ctx, "list its files", listErr)
-		}
-		hasData := slices.ContainsFunc(names, func(name string) bool {
-			return name == writerName || slices.Contains([]Kind{Instances, Volumes, Clouds}, Kind(name))
-		})
-		if !hasData && !used {
-			return nil, nil
-		}
-		// Another server may have created the key and the data since the first read.
-		text, err = t.store.read(ctx, keyName, nil, maxSmallFile)
-		if errors.Is(err, fs.ErrNotExist) && hasData {
-			return nil, t.errorf(structs.KindUnavailable, "has data, but no file %s: put a copy of that file back, "+
-				"because no backup opens without it", keyName)
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, t.errorf(structs.KindUnavailable, "has lost all its files: check that it is mounted, or "+
-				"restart the servers if it was emptied on purpose")
-		}
-	}
-	if err != nil && !errors.Is(err, errTooLarge) {
-		return nil, t.failure(ctx, "read "+keyName, err)
+	text, err := t.findKey(ctx)
+	if text == nil {
+		return nil, err
 	}
 	t.unlocking.Lock()
 	defer t.unlocking.Unlock()
@@ -131,16 +176,26 @@ func (t *Target) loadKey(ctx context.Context) ([]byte, error) {
 	return u.master, u.err
 }
 
+// repairKey writes the files of the key that are missing or damaged. loadKey must have succeeded.
+func (t *Target) repairKey(ctx context.Context) error {
+	for _, name := range keyNames {
+		_, damage, err := t.readKey(ctx, name)
+		if damage != nil {
+			err = t.failure(ctx, "write "+name, t.store.write(ctx, name, t.unlocked.Load().text))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // unlock returns the master key of a key file. Its errors are not ErrDamaged, which would blame
 // single backups.
 func (t *Target) unlock(text []byte) ([]byte, error) {
 	k, err := decodeKeyFile(text)
-	if _, ok := errors.AsType[newerError](err); ok {
+	if err != nil { // readKey has left only a newer format
 		return nil, t.errorf(structs.KindNotSupported, "%v", err)
-	}
-	if err != nil {
-		return nil, t.errorf(structs.KindUnavailable, "has a damaged file %s (%v): put a copy of that file back",
-			keyName, err)
 	}
 	master, err := chunkOpener.open(k.wrappingKey(t.passphrase), keyName, k.Key)
 	if err != nil || len(master) != keySize {

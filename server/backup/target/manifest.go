@@ -19,7 +19,7 @@ const MaxDisks = 26
 
 const (
 	maxDiskSize     = 1 << 50
-	maxManifestSize = 1 << 30 // bytes of JSON, enough for 40 TiB of data
+	maxManifestSize = 1 << 30 // bytes of JSON, enough for 30 TiB of data
 )
 
 // Sum is the SHA-256 of a chunk's plain data.
@@ -45,9 +45,13 @@ func (s *Sum) UnmarshalText(text []byte) error {
 type Manifest struct {
 	ID        string    `json:"id"`
 	CreatedAt time.Time `json:"created_at"`
+	// Sequence orders the backups of one source, whatever their dates. Those without one are older than all others.
+	Sequence uint64 `json:"sequence,omitempty"`
 	// PolicyID and PolicyName are "" for a backup that a user has asked for.
 	PolicyID   string `json:"policy_id,omitempty"`
 	PolicyName string `json:"policy_name,omitempty"`
+	// AllProjects says that the policy was one for all projects.
+	AllProjects bool `json:"all_projects,omitempty"`
 	// Consistency is "stopped", "frozen" or "crash": the state of the file systems on the disks.
 	Consistency string          `json:"consistency"`
 	Instance    Instance        `json:"instance,omitzero"`
@@ -56,6 +60,8 @@ type Manifest struct {
 	Ports       []Port          `json:"ports,omitempty"`
 	// Disks begins with the root disk.
 	Disks []Disk `json:"disks"`
+	// LeftOut names the disks of the instance that the backup lacks, as Disk.Name does.
+	LeftOut []string `json:"left_out,omitempty"`
 	// UEFIVariables and TPMState are in the form of the driver that Instance.Driver names.
 	UEFIVariables []byte `json:"uefi_variables,omitempty"`
 	TPMState      []byte `json:"tpm_state,omitempty"`
@@ -182,6 +188,8 @@ type Volume struct {
 type Chunk struct {
 	Index int64 `json:"index"`
 	Sum   Sum   `json:"sha256"`
+	// Stored is the size of the chunk's file when the manifest was written, or 0.
+	Stored int64 `json:"stored,omitempty"`
 }
 
 // ChunkLength returns the length in bytes of the disk's chunk with this index.

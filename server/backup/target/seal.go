@@ -5,6 +5,7 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -23,6 +24,29 @@ const (
 	saltSize   = 32
 	headerSize = len(magic) + 2 + saltSize
 )
+
+// After its header, a sealed file consists of the packages of DARE 2.0. All but the last one are full.
+const (
+	packageHeaderSize = 16
+	packageOverhead   = packageHeaderSize + 16 // with the tag
+	fullPackageSize   = packageOverhead + 64<<10
+)
+
+var errLength = errors.New("its length is invalid")
+
+// lastPackage returns the offset of the last package in a sealed file, or false if no such file has the size.
+func lastPackage(size int64) (offset int64, ok bool) {
+	body := size - int64(headerSize)
+	offset = int64(headerSize) + (body-1)/fullPackageSize*fullPackageSize
+	return offset, size-offset > packageOverhead
+}
+
+// endsFile reports whether header is that of a last package with a size.
+func endsFile(header []byte, size int64) bool {
+	payload := int64(binary.LittleEndian.Uint16(header[2:])) + 1
+	isLast := header[4]&0x80 != 0
+	return header[0] == sio.Version20 && isLast && payload+packageOverhead == size
+}
 
 // newerError is the version of a file that a later release has written.
 type newerError int
@@ -112,7 +136,7 @@ func (o *opener) open(key []byte, name string, sealed []byte) ([]byte, error) {
 	header, body := sealed[:headerSize], sealed[headerSize:]
 	// DecryptBuffer does not check that the last package has a whole header.
 	if _, err := sio.DecryptedSize(uint64(len(body))); err != nil {
-		return nil, errors.New("its length is invalid")
+		return nil, errLength
 	}
 	scratch := buffers.Get().(*[]byte)
 	defer buffers.Put(scratch)

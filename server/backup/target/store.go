@@ -11,9 +11,11 @@ import (
 // exist is empty, but a missing directory or bucket is an error other than fs.ErrNotExist.
 type store interface {
 	// read returns a file, in the memory of buffer if it fits. Errors: fs.ErrNotExist, and
-	// errTooLarge for more than limit bytes.
+	// errTooLarge for more than limit bytes. After any other error it may still write to buffer.
 	read(ctx context.Context, name string, buffer []byte, limit int64) ([]byte, error)
-	exists(ctx context.Context, name string) (bool, error)
+	// readAt returns a part of a file, and size its length. A missing file is fs.ErrNotExist.
+	readAt(ctx context.Context, name string, offset, length int64) ([]byte, error)
+	size(ctx context.Context, name string) (int64, error)
 	// write creates or replaces a file atomically and durably. After an error it may still read data.
 	write(ctx context.Context, name string, data []byte) error
 	// create is write for a file at the top, but returns fs.ErrExist instead of replacing it.

@@ -12,13 +12,11 @@ package target
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
@@ -28,15 +26,16 @@ import (
 
 // Names at the top of a target.
 const (
-	keyName    = "key.json"
-	writerName = "writer.json"
+	keyName     = "key.json"
+	keyCopyName = "key.json.copy"
+	writerName  = "writer.json"
 )
 
 // maxSmallFile bounds the files of the key and the writer, in bytes.
 const maxSmallFile = 64 << 10
 
 // TopNames are the files and folders at the top of a target.
-var TopNames = []string{keyName, writerName, string(Instances), string(Volumes), string(Clouds)}
+var TopNames = []string{keyName, keyCopyName, writerName, string(Instances), string(Volumes), string(Clouds)}
 
 // ErrDamaged is the cause of the error for a missing or corrupt chunk, and for a corrupt manifest.
 var ErrDamaged = errors.New("damaged")
@@ -63,19 +62,21 @@ type Target struct {
 
 	unlocking sync.Mutex // lets only one caller run Argon2id
 	unlocked  atomic.Pointer[unlocked]
+	lengths   lengths
 }
 
 // New returns a target. It does no I/O: the target connects and derives its keys at the first use,
 // and tries again after a failure.
 func New(o Options) (*Target, error) {
 	t := &Target{name: o.Name, readOnly: o.ReadOnly, passphrase: bytes.Clone(o.Passphrase), cost: defaultCost}
+	t.lengths.folders = map[string]*folderLengths{}
 	switch {
 	case len(o.Passphrase) == 0:
 		return nil, t.errorf(structs.KindInvalid, "has no passphrase")
 	case (o.Dir == "") == (o.S3 == nil):
 		return nil, t.errorf(structs.KindInvalid, "needs either a directory or an S3 bucket")
 	case o.S3 == nil:
-		t.store, t.minFree = directory(o.Dir), o.MinFree
+		t.store, t.minFree = &timedDirectory{directory: directory(o.Dir), timeout: callTimeout}, o.MinFree
 		return t, nil
 	}
 	b, err := newBucket(*o.S3)
@@ -94,60 +95,6 @@ func (t *Target) ReadOnly() bool { return t.readOnly }
 
 // Close closes idle connections. The target stays usable.
 func (t *Target) Close() { t.store.close() }
-
-// Writer identifies the cloud that writes to a target.
-type Writer struct {
-	Cluster string `json:"cluster"`
-	// RestoredAt is when the cloud was last restored from a saved state, or zero.
-	RestoredAt time.Time `json:"restored_at,omitzero"`
-}
-
-// Claim makes w the writer of a target that has none, or whose writer is the same cluster before a
-// later restore. Any other writer is a KindConflict. Call Claim before each run that writes: it
-// also creates the key of an unused target.
-func (t *Target) Claim(ctx context.Context, w Writer) error {
-	if err := t.checkWritable(); err != nil {
-		return err
-	}
-	if w.Cluster == "" {
-		return t.errorf(structs.KindInvalid, "needs the id of the cluster that writes")
-	}
-	if err := t.ensureKey(ctx); err != nil {
-		return err
-	}
-	w.RestoredAt = w.RestoredAt.UTC()
-	own, err := json.Marshal(w)
-	if err != nil {
-		return err
-	}
-	own = append(own, '\n')
-	text, err := t.store.read(ctx, writerName, nil, maxSmallFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		if err := t.store.create(ctx, writerName, own); err != nil && !errors.Is(err, fs.ErrExist) {
-			return t.failure(ctx, "create "+writerName, err)
-		}
-		text, err = t.store.read(ctx, writerName, nil, maxSmallFile)
-	}
-	if err != nil && !errors.Is(err, errTooLarge) {
-		return t.failure(ctx, "read "+writerName, err)
-	}
-	var current Writer
-	switch {
-	case json.Unmarshal(text, &current) != nil || current.Cluster == "":
-		return t.errorf(structs.KindConflict, "has a damaged file %s: delete it if no other cloud writes to the target",
-			writerName)
-	case current.Cluster != w.Cluster:
-		return t.errorf(structs.KindConflict, "is written by the cluster %.64q: set read_only = true to restore from "+
-			"it, or delete its file %s if that cluster is gone for good", current.Cluster, writerName)
-	case current.RestoredAt.After(w.RestoredAt):
-		return t.errorf(structs.KindConflict, "is written by a copy of this cluster that was restored at %s: set "+
-			"read_only = true, or delete its file %s if that copy is gone for good",
-			current.RestoredAt.UTC().Format(time.RFC3339), writerName)
-	case current.RestoredAt.Before(w.RestoredAt):
-		return t.failure(ctx, "write "+writerName, t.store.write(ctx, writerName, own))
-	}
-	return nil
-}
 
 // Instances returns the sorted ids of the instances that have a folder.
 func (t *Target) Instances(ctx context.Context) ([]string, error) { return t.Sources(ctx, Instances) }
@@ -212,11 +159,11 @@ func (t *Target) failure(ctx context.Context, what string, err error) error {
 
 // checkRoom returns KindNoCapacity if a chunk could use up the reserve of a directory.
 func (t *Target) checkRoom() error {
-	dir, ok := t.store.(directory)
+	dir, ok := t.store.(*timedDirectory)
 	if !ok || t.minFree == 0 {
 		return nil
 	}
-	_, free, err := diskspace.Of(string(dir))
+	_, free, err := diskspace.Of(string(dir.directory))
 	if err == nil && free < t.minFree+ChunkSize { // the write reports other errors better
 		return t.errorf(structs.KindNoCapacity, "is full: it keeps %d MiB free for the server", t.minFree>>20)
 	}

@@ -47,7 +47,8 @@ func backUp(t testing.TB, f *Folder, id string, texts ...string) *Manifest {
 	for i, text := range texts {
 		sum, err := f.Put(t.Context(), []byte(text))
 		require.NoError(t, err)
-		m.Disks = append(m.Disks, Disk{Name: fmt.Sprint("disk", i), Size: int64(len(text)), Chunks: []Chunk{{0, sum}}})
+		m.Disks = append(m.Disks, Disk{Name: fmt.Sprint("disk", i), Size: int64(len(text)),
+			Chunks: []Chunk{{Sum: sum}}})
 	}
 	_, err := f.Commit(t.Context(), m)
 	require.NoError(t, err)
@@ -90,7 +91,8 @@ func requireKind(t *testing.T, kind structs.Kind, err error, text string) {
 func runStoreTests(t *testing.T, place func(*testing.T) Options) {
 	for name, test := range map[string]func(*testing.T, Options){"round-trip": testRoundTrip, "unused": testUnused,
 		"first-use": testConcurrentFirstUse, "writers": testWriters, "key": testKeyFile, "read-only": testReadOnly,
-		"chunks": testDamagedChunks, "manifests": testDamagedManifests, "prune": testPrune, "newer": testNewerFiles} {
+		"chunks": testDamagedChunks, "manifests": testDamagedManifests, "prune": testPrune, "newer": testNewerFiles,
+		"lengths": testTruncatedChunks, "key-repair": testKeyRepair, "successor": testSuccessor} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, place(t))
@@ -111,7 +113,7 @@ func testRoundTrip(t *testing.T, o Options) {
 	require.NoError(t, err)
 	m := &Manifest{ID: "b1", Instance: Instance{ID: "i1", Name: "web"},
 		Disks: []Disk{{Name: "root", Size: 3*ChunkSize + 4,
-			Chunks: []Chunk{{0, first}, {2, first}, {3, sumOf("tail")}}}}}
+			Chunks: []Chunk{{Sum: first}, {Index: 2, Sum: first}, {Index: 3, Sum: sumOf("tail")}}}}}
 	_, err = f.Commit(ctx, m)
 	require.ErrorIs(t, err, ErrDamaged)
 	_, err = f.Put(ctx, []byte("tail"))
@@ -203,6 +205,7 @@ func testKeyFile(t *testing.T, o Options) {
 	requireKind(t, structs.KindInvalid, err, "passphrase")
 
 	good, other := readFile(t, target, keyName), open(t, o)
+	require.NoError(t, target.store.remove(ctx, keyCopyName))
 	writeFile(t, target, keyName, bytes.Replace(good, []byte(`"passes": 1`), []byte(`"passes": 2`), 1))
 	requireKind(t, structs.KindUnavailable, other.Claim(ctx, w), "damaged file key.json")
 	writeFile(t, target, keyName, []byte(`{"version": 2, "kdf": {}}`))
@@ -229,7 +232,11 @@ func testReadOnly(t *testing.T, o Options) {
 	damaged, err := f.Verify(ctx, []string{"b1"})
 	require.NoError(t, err)
 	require.Len(t, damaged, 1)
-	require.True(t, has(t, f, sumOf("one")))
+	require.Equal(t, "garbage", string(readFile(t, writable, chunkPath(t, f, "one"))))
+	damaged, err = writable.Folder("i1").Foreign().Verify(ctx, []string{"b1"})
+	require.NoError(t, err)
+	require.Len(t, damaged, 1)
+	require.Equal(t, "garbage", string(readFile(t, writable, chunkPath(t, f, "one"))))
 }
 
 // corruptions returns damaged copies of a sealed file.
@@ -309,7 +316,74 @@ func testNewerFiles(t *testing.T, o Options) {
 	}
 	_, err := f.Prune(t.Context(), nil)
 	requireKind(t, structs.KindNotSupported, err, "no chunk was removed")
-	require.True(t, has(t, f, sumOf("one")))
+	require.NotEmpty(t, readFile(t, target, chunkPath(t, f, "one")))
+}
+
+func testTruncatedChunks(t *testing.T, o Options) {
+	ctx, target := t.Context(), claimed(t, o)
+	f, text := target.Folder("i1"), string(random(2*fullPackageSize+100))
+	m := backUp(t, f, "b1", text)
+	name := chunkPath(t, f, text)
+	good := readFile(t, target, name)
+	require.EqualValues(t, len(good), m.Disks[0].Chunks[0].Stored)
+	for _, size := range []int{0, headerSize, headerSize + fullPackageSize, len(good) / 2, len(good) - 1} {
+		_, err := f.Put(ctx, []byte(text))
+		require.NoError(t, err)
+		writeFile(t, target, name, good[:size])
+		// The second server has not seen the chunk whole.
+		for _, f := range []*Folder{f, open(t, o).Folder("i1")} {
+			require.False(t, has(t, f, sumOf(text)), size)
+			next := &Manifest{ID: "b2", Instance: m.Instance,
+				Disks: []Disk{{Name: "root", Size: int64(len(text)), Chunks: []Chunk{{Sum: sumOf(text)}}}}}
+			_, err = f.Commit(ctx, next)
+			require.ErrorIs(t, err, ErrDamaged, size)
+			old, err := f.Manifest(ctx, "b1")
+			require.NoError(t, err)
+			reason, err := f.Checker().Check(ctx, old)
+			require.NoError(t, err)
+			require.Contains(t, reason, "its length is invalid", size)
+		}
+	}
+	writeFile(t, target, name, good)
+	require.True(t, has(t, open(t, o).Folder("i1"), sumOf(text)))
+}
+
+func testKeyRepair(t *testing.T, o Options) {
+	ctx, running := t.Context(), claimed(t, o)
+	backUp(t, running.Folder("i1"), "b1", "one")
+	good := readFile(t, running, keyName)
+	for _, broken := range [][]string{{keyName}, {keyCopyName}, keyNames} {
+		for _, name := range broken {
+			writeFile(t, running, name, nil)
+		}
+		repairer := open(t, o)
+		if len(broken) == len(keyNames) { // only a server that has read the key can write it
+			repairer = running
+		}
+		_, err := repairer.Folder("i1").Manifest(ctx, "b1")
+		require.NoError(t, err, broken)
+		require.Error(t, repairer.Claim(ctx, Writer{Cluster: "c2"}))
+		require.Empty(t, readFile(t, running, broken[0]), "another cloud writes nothing")
+		require.NoError(t, repairer.Claim(ctx, Writer{Cluster: "c1"}))
+		for _, name := range keyNames {
+			require.Equal(t, good, readFile(t, running, name), broken)
+		}
+	}
+}
+
+func testSuccessor(t *testing.T, o Options) {
+	ctx, target := t.Context(), claimed(t, o)
+	f := target.Folder("i1")
+	backUp(t, f, "b1", "shared", "old")
+	backUp(t, f, "b2", "shared", "new")
+	backUp(t, f, "b3", "shared", "new")
+	writeFile(t, target, chunkPath(t, f, "new"), []byte("rot"))
+	reason, err := f.VerifySuccessor(ctx, "b3", []string{"b2", "gone"})
+	require.NoError(t, err)
+	require.Empty(t, reason, "b2 has the same damage")
+	reason, err = f.VerifySuccessor(ctx, "b3", []string{"b2", "b1"})
+	require.NoError(t, err)
+	require.Contains(t, reason, "is corrupt")
 }
 
 func testPrune(t *testing.T, o Options) {

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // parallelRequests is the number of files that Verify reads, and Prune removes, at the same time.
@@ -53,6 +56,58 @@ func (f *Folder) Verify(ctx context.Context, ids []string) (damaged map[string]s
 	return damaged, nil
 }
 
+// VerifySuccessor reads the chunks of a backup that at least one of the backups in replaced lacks. It returns why the
+// backup cannot be restored, or "". Damage to one of its other chunks would concern all of replaced too, so their
+// deletion then loses nothing that could be restored. Like Verify, it removes corrupt chunks.
+func (f *Folder) VerifySuccessor(ctx context.Context, id string, replaced []string) (reason string, err error) {
+	m, err := f.Manifest(ctx, id)
+	if errors.Is(err, ErrDamaged) {
+		return err.Error(), nil
+	}
+	if err != nil {
+		return "", err
+	}
+	for _, name := range replaced {
+		old, err := f.Manifest(ctx, name)
+		if errors.Is(err, ErrDamaged) || structs.IsKind(err, structs.KindNotFound) { // it cannot be restored
+			continue
+		}
+		if err != nil {
+			return "", err
+		}
+		reason, err := f.verifyDifference(ctx, m, old)
+		if reason != "" || err != nil {
+			return reason, err
+		}
+	}
+	return "", nil
+}
+
+// verifyDifference reads the chunks of m that old lacks, and removes them from m so that none is read twice.
+func (f *Folder) verifyDifference(ctx context.Context, m, old *Manifest) (reason string, err error) {
+	k, err := f.keys(ctx, f.target.masterKey)
+	if err != nil {
+		return "", err
+	}
+	inOld := map[Sum]bool{}
+	for _, d := range old.Disks {
+		for _, c := range d.Chunks {
+			inOld[c.Sum] = true
+		}
+	}
+	shared := func(c Chunk) bool { return inOld[c.Sum] }
+	difference := &Manifest{Disks: slices.Clone(m.Disks)}
+	for i, d := range m.Disks {
+		difference.Disks[i].Chunks = slices.DeleteFunc(slices.Clone(d.Chunks), shared)
+		m.Disks[i].Chunks = slices.DeleteFunc(d.Chunks, func(c Chunk) bool { return !inOld[c.Sum] })
+	}
+	findings := map[Sum]finding{}
+	if err := f.readNewChunks(ctx, k, difference, findings); err != nil {
+		return "", err
+	}
+	return firstDamage(difference, findings), nil
+}
+
 // readNewChunks adds a finding for each chunk of m that has none.
 func (f *Folder) readNewChunks(ctx context.Context, k *folderKeys, m *Manifest, findings map[Sum]finding) error {
 	var sums []Sum
@@ -83,7 +138,7 @@ func (f *Folder) verifyChunk(ctx context.Context, k *folderKeys, sum Sum) (findi
 	if !ok {
 		return finding{length: int64(len(data))}, err
 	}
-	if d.missing || f.target.readOnly {
+	if d.missing || f.target.readOnly || f.foreign {
 		return finding{damage: d.reason}, nil
 	}
 	err = f.target.store.remove(ctx, k.chunkPath(sum))

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/image/store"
 )
 
@@ -107,10 +108,16 @@ func testSweepAfterARestore(t *testing.T, s *server) {
 		return n
 	}
 	require.Zero(t, sweep())
+	note, err := st.readEra(ctx)
+	require.NoError(t, err)
+	require.Nil(t, note, "before the take-over, the bucket may be another cloud's")
+	_, err = commands.TakeOver.Propose(ctx, core, &commands.TakeOverRequest{})
+	require.NoError(t, err)
+	require.Zero(t, sweep())
 	st = s.store(nil)
 	require.Zero(t, sweep(), "the next leader")
 
-	note, err := st.readEra(ctx)
+	note, err = st.readEra(ctx)
 	require.NoError(t, err)
 	s.write(blob.EraFile, bytes.Replace(note, []byte(`"keep_until":"2`), []byte(`"keep_until":"1`), 1))
 	require.Equal(t, 1, sweep())

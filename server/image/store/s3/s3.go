@@ -173,10 +173,14 @@ const sweepAge = time.Hour
 
 // Sweep deletes objects that are older than age and not used by any image, and aborts unfinished
 // uploads of the same age. It stops while any image is being uploaded or imported, because the new
-// image may have the same data. After a restore it spares the objects that blob.Unknown keeps.
+// image may have the same data. After a restore it changes nothing until an operator has taken the
+// bucket over, and then spares the objects that blob.Unknown keeps.
 func (s *Store) Sweep(ctx context.Context, core nomadlike.Core, age time.Duration) (removed int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if rd, err := core.Read(ctx); err != nil || backups.AwaitsTakeOver(rd) {
+		return 0, err
+	}
 	unnoted := s.observe(ctx, core) // a full bucket needs the sweep all the more
 	defer func() { err = cmp.Or(err, unnoted) }()
 	age = cmp.Or(age, sweepAge)
@@ -226,7 +230,8 @@ func (s *Store) abortUploads(ctx context.Context, core nomadlike.Core, old time.
 	return nil
 }
 
-// busy reports whether an image is being uploaded or imported, or a backup is being made.
+// busy reports whether an image is being uploaded or imported, a backup is being made, or the state was
+// restored just now.
 func busy(rd state.Reader) bool {
 	for i := range images.Images(rd) {
 		if i.Status == images.ImageSaving || i.Status == images.ImageImporting || i.TaskID != "" ||
@@ -234,7 +239,7 @@ func busy(rd state.Reader) bool {
 			return true
 		}
 	}
-	return backups.HoldsData(rd)
+	return backups.HoldsData(rd) || backups.AwaitsTakeOver(rd)
 }
 
 // isUsed reports whether an image in this store has the given SHA-512.

@@ -114,6 +114,10 @@ export interface Backup {
   verified_at: Time;
   /** UpkeepError says why the last verification or deletion among the source's backups has failed. */
   upkeep_error: string;
+  /** LeftOut names the disks of the instance that the backup lacks: ephemeral disks, and volumes by id. */
+  left_out?: string[];
+  /** Kept says why the backup does not expire, if its instance has lost its disks since. */
+  kept?: string;
 }
 
 /** BackupRequest asks for a backup. */
@@ -174,12 +178,15 @@ export interface BackupPolicySpec {
   /** "" is UTC */
   time_zone?: string;
   keep: BackupKeep;
-  /** "" is the default */
+  /** "" follows the default */
   target?: string;
   /** selects instances; "" selects all */
   tag?: string;
   /** also the cloud and detached volumes; for administrators */
   all_projects?: boolean;
+  /** Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give those of
+   * hosts and projects. */
+  exclude?: string[];
 }
 
 /** BackupPolicy is a policy with the state of its instances. */
@@ -198,6 +205,13 @@ export interface BackupPolicy extends BackupPolicySpec {
   overdue: number;
   /** OverdueInstances has up to 100 of them. Only administrators see those of other projects. */
   overdue_instances: OverdueInstance[];
+  /** Skipped counts the sources that are due and cannot be backed up, and SkippedInstances has up to 100 of them. */
+  skipped: number;
+  skipped_instances?: OverdueInstance[];
+  /** Expiring and Dropped are only in the answer to a change. They count the backups that will expire because of it,
+   * and the instances and volumes that the policy has ceased to cover. */
+  expiring?: number;
+  dropped?: number;
 }
 
 /** OverdueInstance is an instance, or another source, whose backup has failed or is late. */
@@ -216,7 +230,8 @@ export interface CloudRestoreRequest {
   at?: Time;
   /** "" is any that the server has */
   target?: string;
-  /** AllowDamaged accepts a backup in which the data of images or objects is damaged. */
+  /** AllowDamaged accepts a backup in which the data of images or objects is damaged. Only a cluster that
+   * needs Replace needs it. */
   allow_damaged?: boolean;
   /** Replace accepts that the cluster has instances, volumes or buckets, and loses all changes since the backup. */
   replace?: boolean;
@@ -233,6 +248,10 @@ export interface CloudRestore {
   files: number;
   /** such files that the backup lacks, or has with damage */
   missing: number;
+  /** Running counts the operations that ran at the time of the backup. Most of them have failed. */
+  running_operations: number;
+  /** Damaged describes up to 100 backups and files that the restore has passed over. */
+  damaged?: string[];
 }
 
 /** LostRestoreRequest asks for the next step in the restore of all that was on fenced hosts. */

@@ -28,10 +28,11 @@ export const useBackups = (filter: { instance?: string; all_projects?: boolean }
 
 const tones: Record<string, Tone> = { damaged: "bad", missing: "bad" };
 
-const BackupState = ({ backup: { status, verifying, error, upkeep_error } }: { backup: Backup }) => (
+const BackupState = ({ backup: { status, verifying, error, upkeep_error, kept } }: { backup: Backup }) => (
   <>
     <State is={status} tone={tones[status]} /> {verifying && <State is="verifying" />}
     {(error || upkeep_error) && <small class="aside">{error || upkeep_error}</small>}
+    {kept && <small class="aside">Kept: {kept}</small>}
   </>
 );
 

@@ -30,7 +30,8 @@ const unitNames = Object.keys(units) as (keyof BackupKeep)[];
 /** As the flag -keep: ["daily=7", "weekly=4"]. */
 const countsOf = (keep: BackupKeep) => unitNames.filter((unit) => keep[unit]).map((unit) => `${unit}=${keep[unit]}`);
 
-function setting(name: string, values: Values): Change {
+/** The form has no field for the exclusions, so a change passes on those of the policy. */
+function setting(name: string, values: Values, exclude?: string[]): Change {
   const given = (field: string) => values.text(field).trim() || undefined;
   const spec: BackupPolicySpec = {
     cron: values.text("cron").trim(),
@@ -39,6 +40,7 @@ function setting(name: string, values: Values): Change {
     tag: given("tag"),
     target: given("target"),
     all_projects: values.checked("everywhere") || undefined,
+    exclude,
   };
   return {
     requests: [put(`${policiesPath}/${encodeURIComponent(name)}`, spec)],
@@ -48,6 +50,7 @@ function setting(name: string, values: Values): Change {
         option("-time-zone", spec.time_zone),
         option("-tag", spec.tag),
         option("-target", spec.target),
+        (exclude ?? []).map((id) => `-exclude=${id}`),
         spec.all_projects && "-all-projects",
         operands(name),
       ],
@@ -116,7 +119,7 @@ const askChange = (policy: BackupPolicy) =>
         <Fields of={policy} />
       </>
     ),
-    change: (values) => setting(policy.name, values),
+    change: (values) => setting(policy.name, values, policy.exclude),
   });
 
 function Actions({ policy }: { policy: BackupPolicy }) {
@@ -142,8 +145,10 @@ function Actions({ policy }: { policy: BackupPolicy }) {
 }
 
 function Overdue({ policies }: { policies: BackupPolicy[] }) {
-  const rows = policies.flatMap((policy) => policy.overdue_instances.map((instance) => ({ ...instance, policy })));
-  const unlisted = policies.reduce((sum, { overdue }) => sum + overdue, 0) - rows.length;
+  const rows = policies.flatMap((policy) =>
+    [...policy.overdue_instances, ...(policy.skipped_instances ?? [])].map((instance) => ({ ...instance, policy })),
+  );
+  const unlisted = policies.reduce((sum, { overdue, skipped }) => sum + overdue + skipped, 0) - rows.length;
   if (rows.length === 0) return null;
   return (
     <Card title="Overdue instances">
@@ -198,7 +203,7 @@ export const Policies = ({ rows }: { rows: BackupPolicy[] }) => (
           </>
         ),
         Keep: ({ keep }) => countsOf(keep).join(", "),
-        Target: ({ target }) => target,
+        Target: ({ target }) => target || "default",
         Instances: scopeOf,
         Overdue: ({ overdue }) => (
           <State is="" tone={overdue > 0 ? "warn" : "good"}>

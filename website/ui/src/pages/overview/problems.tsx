@@ -61,7 +61,7 @@ function pageOf({ kind, subject, project_id }: CloudProblem): string | undefined
     case "objects":
       return foreign ? undefined : href("buckets", subject);
     case "backup":
-      return (kind === "backup-overdue" ? href("backups", "policies") : href("backups")) + everywhere;
+      return (/overdue|skipped|policy/.test(kind) ? href("backups", "policies") : href("backups")) + everywhere;
     case "balancer":
       return foreign ? undefined : href("networks", "load-balancers");
   }

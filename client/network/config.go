@@ -15,6 +15,12 @@ import (
 // addresses of packets that leave through its other devices.
 const NATBridge = "kilonova0"
 
+// Ports is a range of TCP or UDP ports, with both ends.
+type Ports struct {
+	TCP         bool
+	First, Last uint16
+}
+
 // Config configures an Agent.
 type Config struct {
 	Logger hclog.Logger // nil discards
@@ -28,6 +34,8 @@ type Config struct {
 	BridgeMappings map[string]string
 	// NAT, if it is valid, is the IPv4 address that the host has on NATBridge.
 	NAT netip.Prefix
+	// ClusterPorts are closed to instances that leave through NATBridge, as the port of VXLAN is.
+	ClusterPorts []Ports
 	// Services may be nil.
 	Services Services
 	// TapUser and TapGroup may open the tap devices without being root.

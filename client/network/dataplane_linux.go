@@ -57,7 +57,7 @@ func newDataplane(cfg *Config, balancerChanged func(structs.PortID, *networks.Ba
 		host.close()
 		return nil, missingAll(err.Error()), nil
 	}
-	if err := makeOutside(host, cfg.NAT, true); err != nil { // hostMAC needs the bridge
+	if err := makeOutside(host, cfg, true); err != nil { // hostMAC needs the bridge
 		cfg.Logger.Error("instances have no way out of this machine", "err", err)
 	}
 	d := &dataplane{cfg: cfg, log: cfg.Logger, host: host, lock: lock,
@@ -98,7 +98,7 @@ func (d *dataplane) close() {
 func (d *dataplane) apply(old, p *plan, current bool) failures {
 	failed := failures{}
 	if old == nil {
-		failed.add(upkeep, makeOutside(d.host, d.cfg.NAT, false))
+		failed.add(upkeep, makeOutside(d.host, d.cfg, false))
 	}
 	forwarding, err := d.startingPoint(old)
 	if failed.add(wholeHost, err) {

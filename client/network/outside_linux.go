@@ -4,20 +4,25 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
-// makeOutside makes NATBridge if gateway is valid. The bridge and its rule stay when the agent ends,
-// because guests do. Without replace an existing rule is kept: each change of nftables makes the next
+// makeOutside makes NATBridge if cfg.NAT is valid. The bridge and its rules stay when the agent ends,
+// because guests do. Without replace existing rules are kept: each change of nftables makes the next
 // comparison read all filters.
-func makeOutside(host *space, gateway netip.Prefix, replace bool) error {
+func makeOutside(host *space, cfg *Config, replace bool) error {
+	gateway := cfg.NAT
 	if !gateway.IsValid() {
 		return nil
+	}
+	// The rules come first, so that no packet crosses the bridge without them.
+	if err := loadOutsideRules(host, cfg, replace); err != nil {
+		return fmt.Errorf("translate the addresses of %s: %w", gateway.Masked(), err)
 	}
 	link := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: NATBridge}}
 	if err := host.LinkAdd(link); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -40,39 +45,108 @@ func makeOutside(host *space, gateway netip.Prefix, replace bool) error {
 	if err := host.sysctls(map[string]int{"ipv4/ip_forward": 1}); err != nil {
 		return fmt.Errorf("forward packets between devices: %w", err)
 	}
-	return masquerade(host, gateway.Masked(), replace)
+	return nil
 }
 
-// masquerade translates the source addresses of packets from prefix that leave through another device
-// than NATBridge.
-func masquerade(host *space, prefix netip.Prefix, replace bool) error {
+// loadOutsideRules fills the table of NATBridge in one transaction.
+func loadOutsideRules(host *space, cfg *Config, replace bool) error {
 	conn, err := connect(host.ns)
 	if err != nil {
 		return err
 	}
 	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: NATBridge}
-	chain := &nftables.Chain{Name: "postrouting", Table: table, Type: nftables.ChainTypeNAT,
-		Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource}
-	if rules, err := conn.GetRules(table, chain); err == nil && len(rules) > 0 && !replace {
+	isEmpty := func(chain string) bool {
+		rules, err := conn.GetRules(table, &nftables.Chain{Name: chain})
+		return err != nil || len(rules) == 0
+	}
+	if !replace && !slices.ContainsFunc([]string{"input", "forward", "postrouting"}, isEmpty) {
 		return nil
 	}
-	conn.FlushTable(conn.AddTable(table))
-	conn.AddChain(chain)
-	network, mask := prefix.Addr().As4(), binaryutil.BigEndian.PutUint32(^uint32(0)<<(32-prefix.Bits()))
-	name := make([]byte, unix.IFNAMSIZ)
-	copy(name, NATBridge)
-	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4}, // source address
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: mask, Xor: make([]byte, 4)},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: network[:]},
-		&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: name},
-		// Packets that only cross a bridge of the agent pass this chain, too.
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte("kn")},
-		&expr.Masq{},
-	}})
-	if err := conn.Flush(); err != nil {
-		return fmt.Errorf("translate the addresses of %s: %w", prefix, err)
+	nearby, err := nearbyNetworks(host)
+	if err != nil {
+		return err
 	}
-	return nil
+	t := &transaction{Conn: conn}
+	conn.FlushTable(conn.AddTable(table))
+	t.hook(table, "input", nftables.ChainHookInput, 0, guardCluster(cfg.ClusterPorts, nil)...)
+	// Packets between floating IPs only cross the bridge, and keep their source.
+	crossing := slices.Concat(isNATBridge(expr.MetaKeyOIFNAME, expr.CmpOpEq), then(expr.VerdictAccept))
+	t.hook(table, "forward", nftables.ChainHookForward, 0,
+		append([][]expr.Any{crossing}, guardCluster(cfg.ClusterPorts, nearby)...)...)
+	chain := conn.AddChain(&nftables.Chain{Name: "postrouting", Table: table, Type: nftables.ChainTypeNAT,
+		Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
+	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: masquerade(cfg.NAT.Masked())})
+	return conn.Flush()
+}
+
+// isNATBridge compares the device at which a packet arrives or leaves with NATBridge.
+func isNATBridge(key expr.MetaKey, op expr.CmpOp) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: deviceKey(NATBridge)}}
+}
+
+// masquerade returns the rule that translates the source addresses of packets from prefix that leave
+// through another device than NATBridge.
+func masquerade(prefix netip.Prefix) []expr.Any {
+	return slices.Concat(within(expr.PayloadBaseNetworkHeader, 12, prefix),
+		isNATBridge(expr.MetaKeyOIFNAME, expr.CmpOpNeq),
+		// Packets that only cross a bridge of the agent pass this chain, too.
+		[]expr.Any{&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte("kn")}, &expr.Masq{}})
+}
+
+const nfsPort = 2049
+
+// guardCluster returns the rules that drop packets from NATBridge to VXLAN and the other ports of the
+// cluster. Such packets would arrive with the address of this host, which hosts and firewalls trust.
+//
+// The agent does not know every address of every machine, so a single port is closed at all
+// destinations. Services on the internet use ports within the ranges, so a range is closed only in
+// the nearby networks, or everywhere if nearby is nil.
+func guardCluster(ports []Ports, nearby []netip.Prefix) (rules [][]expr.Any) {
+	const tcpFlags, syn, ack = 13, 0x02, 0x10
+	fromBridge := isNATBridge(expr.MetaKeyIIFNAME, expr.CmpOpEq)
+	rules = append(rules, slices.Concat(fromBridge, isVXLAN(), then(expr.VerdictDrop)))
+	// An NFS server takes a source port below 1024 as proof that root on this host has sent the packet.
+	privileged := masked(expr.PayloadBaseTransportHeader, 0, []byte{0xfc, 0}, []byte{0, 0})
+	for _, protocol := range []uint8{protoTCP, protoUDP} {
+		nfs := match{protocol: protocol, ports: &portRange{nfsPort, nfsPort}}
+		rules = append(rules, slices.Concat(fromBridge, nfs.transportExpressions(), privileged, then(expr.VerdictDrop)))
+	}
+	for _, p := range ports {
+		m := match{protocol: protoUDP, ports: &portRange{p.First, p.Last}}
+		var opens []expr.Any
+		if p.TCP {
+			// Replies must pass, because a client outside can have one of these ports as its own.
+			m.protocol = protoTCP
+			opens = masked(expr.PayloadBaseTransportHeader, tcpFlags, []byte{syn | ack}, []byte{syn})
+		}
+		destinations := nearby
+		if p.First == p.Last || nearby == nil {
+			destinations = []netip.Prefix{{}}
+		}
+		for _, to := range destinations {
+			rules = append(rules, slices.Concat(fromBridge, m.transportExpressions(), opens,
+				within(expr.PayloadBaseNetworkHeader, 16, to), then(expr.VerdictDrop)))
+		}
+	}
+	return rules
+}
+
+// nearbyNetworks returns the IPv4 networks in which the other machines of a cluster are expected: the
+// private ranges, and the networks in which the host has an address.
+func nearbyNetworks(host *space) ([]netip.Prefix, error) {
+	var nearby []netip.Prefix
+	for _, private := range []string{"10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16"} {
+		nearby = append(nearby, netip.MustParsePrefix(private))
+	}
+	addrs, err := host.AddrList(nil, netlink.FAMILY_V4)
+	if err != nil {
+		return nil, fmt.Errorf("list the addresses of the host: %w", err)
+	}
+	for _, a := range addrs {
+		own, err := netip.ParsePrefix(a.IPNet.String())
+		if err == nil && !own.Addr().IsPrivate() && !own.Addr().IsLoopback() {
+			nearby = append(nearby, own.Masked())
+		}
+	}
+	return nearby, nil
 }

@@ -1,13 +1,20 @@
 package network
 
 import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"net"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
 // A machine behind NATBridge reaches the physical network with the host's address, also after another
@@ -42,7 +49,7 @@ func TestOutside(t *testing.T) {
 	requireTranslated()
 
 	before := generation(h.space.ns)
-	require.NoError(t, makeOutside(h.space, gateway, false))
+	require.NoError(t, makeOutside(h.space, &h.cfg, false))
 	require.Equal(t, before, generation(h.space.ns), "a comparison rewrites the rule")
 
 	c, err := connect(h.space.ns)
@@ -56,4 +63,94 @@ func TestOutside(t *testing.T) {
 	h.restart(func(cfg *Config) { cfg.NAT = netip.Prefix{} })
 	c.FlushRuleset()
 	require.NoError(t, c.Flush())
+}
+
+// useNAT gives the host NATBridge, and returns an external network on it.
+func (h *labHost) useNAT(closed ...Ports) structs.NetworkID {
+	const public = "public"
+	l := h.lab
+	h.restart(func(cfg *Config) {
+		cfg.NAT = netip.MustParsePrefix("172.24.4.1/24")
+		cfg.BridgeMappings[public] = NATBridge
+		cfg.ClusterPorts = closed
+	})
+	facts := h.agent.Facts()
+	facts.HostID, facts.Host = h.id, "h1"
+	propose(l, networks.AgentRegister, &networks.AgentRegisterRequest{Agent: facts})
+	l.t.Cleanup(func() { // the rules of NATBridge outlast the agent, and the lab expects none
+		h.restart(func(cfg *Config) { cfg.NAT = netip.Prefix{} })
+		require.NoError(l.t, deleteTables(h.space.ns, NATBridge))
+	})
+	return l.network(networks.Network{Type: networks.TypeFlat, PhysicalNetwork: public, External: true, MTU: 1500},
+		"172.24.4.0/24")
+}
+
+// A packet that leaves through NATBridge has the address of a peer, so the other host would accept it
+// into a network of another project.
+func TestNoTunnelPacketsThroughNAT(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	first, second := l.hosts[0], l.hosts[1]
+	own, foreign := l.network(networks.Network{}, "10.0.0.0/24"), l.network(networks.Network{}, "10.0.1.0/24")
+	l.gatewayHost(l.router(first.useNAT(), own), first)
+	a, b := l.port(first, own, nil), l.port(second, foreign, func(p *networks.Port) { p.NoSecurity = true })
+	l.port(first, foreign, nil)
+	l.apply()
+	sender, receiver := first.boot(a), second.boot(b)
+	identifier := uint32(networks.GetNetwork(l.read(), foreign).SegmentationID)
+	arrives := func(from *space, text string) bool {
+		header := binary.BigEndian.AppendUint32([]byte{8, 0, 0, 0}, identifier<<8)
+		inner := frame{b.MAC, a.MAC, etherIPv4, datagram(sender.address, receiver.address, 1, 1, []byte(text))}
+		require.NoError(t, from.inside(func() error {
+			c, err := net.Dial("udp", netip.AddrPortFrom(second.tunnel, vxlanPort).String())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			_, err = c.Write(append(header, inner.bytes()...))
+			return err
+		}))
+		from.reaches(l, second.tunnel) // by now the host has the packet
+		return receiver.received(func(f []byte) bool { return bytes.Contains(f, []byte(text)) })
+	}
+	for i := range 3 {
+		require.False(t, arrives(sender.space, "from a guest"))
+		eventually(t, func() bool { return arrives(first.space, fmt.Sprint("genuine", i)) }, "from a peer")
+	}
+}
+
+func TestClusterPortsAreClosedBehindNAT(t *testing.T) {
+	t.Parallel()
+	const api, rpc, volume = 4746, 4747, 20001
+	l := newLab(t, 2)
+	first, second, outside := l.hosts[0], l.hosts[1], l.newWorld()
+	n := l.network(networks.Network{}, "10.0.0.0/24")
+	l.gatewayHost(l.router(first.useNAT(Ports{true, rpc, rpc}, Ports{true, 20000, 24999}), n), first)
+	port := l.port(first, n, nil)
+	l.apply()
+	g := first.boot(port)
+	require.NoError(t, first.space.RouteAdd(&netlink.Route{Gw: outside.address.AsSlice()}))
+	for _, h := range l.hosts {
+		for _, number := range []int{api, rpc, volume} {
+			h.space.listen(l, number)
+		}
+	}
+	for _, to := range []netip.Addr{first.cfg.NAT.Addr(), first.tunnel, second.tunnel} {
+		g.connect(l, to, api)
+		for _, number := range []int{rpc, volume} {
+			first.space.connect(l, to, number)
+			require.Nil(t, g.dial(l, to, number, 300*time.Millisecond), "%s port %d", to, number)
+		}
+	}
+
+	outside.listen(l, volume)
+	g.connect(l, outside.beyond, volume) // a machine far away is reachable within the range
+
+	outside.listen(l, nfsPort)
+	g.connect(l, outside.address, nfsPort)
+	asRoot := net.Dialer{LocalAddr: &net.TCPAddr{Port: 700}, Timeout: 300 * time.Millisecond}
+	require.ErrorContains(t, g.inside(func() error {
+		_, err := asRoot.Dial("tcp", netip.AddrPortFrom(outside.address, nfsPort).String())
+		return err
+	}), "timeout")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/client/network/service"
+	"github.com/kilonova-cloud/kilonova/command/agent/firewall"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -35,7 +36,7 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 	}
 	logger := a.logger.Named("network")
 	return network.New(network.Config{Logger: logger, Dir: dir, Tunnel: tunnel, BridgeMappings: c.Network.Bridges(),
-		NAT: c.Network.NAT(), NamespaceDir: a.namespaceDir(),
+		NAT: c.Network.NAT(), ClusterPorts: firewall.ClusterPorts(a.config), NamespaceDir: a.namespaceDir(),
 		Services: service.New(service.Config{Logger: logger, VendorData: a.vendorData,
 			// The host exists by the time that the agent builds a network.
 			Guest: func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {

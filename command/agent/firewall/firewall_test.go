@@ -106,3 +106,11 @@ func TestPackagedFilesAreNotCopied(t *testing.T) {
 	require.Len(t, Needs{}.install(file, dir), 1)
 	require.Empty(t, Needs{Packaged: true}.install(file, dir))
 }
+
+func TestClusterPorts(t *testing.T) {
+	t.Parallel()
+	c := config.Default()
+	c.Ports.RPC = 5000
+	require.Equal(t, "[{true 5000 5000} {true 4748 4748} {false 4748 4748} {true 20000 24999} {true 16514 16514} "+
+		"{true 49152 49215} {true 4749 4749} {false 4749 4749} {true 4747 4747}]", fmt.Sprint(ClusterPorts(c)))
+}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/client/network"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 )
 
@@ -67,6 +68,19 @@ func allPorts(c *config.Config) []Port {
 		{"kilonova-host", "tcp", c.Client.Volumes.MinPort, c.Client.Volumes.MaxPort}, Libvirt, Migration,
 		one("kilonova-regions", "tcp", c.Ports.RPC), one("kilonova-regions", "tcp", c.Ports.WAN),
 		one("kilonova-regions", "udp", c.Ports.WAN)}
+}
+
+// ClusterPorts returns the ports that only the machines of the cluster use: all but the API's. It has
+// the default ports too, because other machines may have other settings than c.
+func ClusterPorts(c *config.Config) (ports []network.Ports) {
+	for _, p := range append(allPorts(c), allPorts(config.Default())...) {
+		isAPI := p.Service == "kilonova-api" || (p.Protocol == "tcp" && p.First == c.Ports.HTTP)
+		one := network.Ports{TCP: p.Protocol == "tcp", First: uint16(p.First), Last: uint16(p.Last)}
+		if !isAPI && p != VXLAN && p.First != 0 && !slices.Contains(ports, one) {
+			ports = append(ports, one)
+		}
+	}
+	return ports
 }
 
 // libvirtCertificate exists on hosts that are prepared for live migration.

@@ -78,6 +78,9 @@ func (h *host) checks(ctx context.Context) (checks []driver.HostCheck, healthy b
 	if len(h.cfg.EmulatedArchitectures) > 0 && known.kvm.Blocks == "" {
 		checks = append(checks, checkAArch64(h.root, known))
 	}
+	if check, affected := h.cfg.checkGnuTLS(h.root); affected && !h.cfg.containers() {
+		checks = append(checks, check)
+	}
 	if h.cfg.Multipath {
 		checks = append(checks, h.checkMultipath(ctx))
 	}

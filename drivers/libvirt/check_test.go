@@ -335,3 +335,27 @@ func TestCheckOfNativeAIO(t *testing.T) {
 	require.True(t, h.checkAIO("none").Passed)
 	require.Equal(t, driver.AbilityInstances, h.checkAIO("writeback").Blocks)
 }
+
+func TestMigrationAvoidsTheCrashOfGnuTLS(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		config      MigrationConfig
+		gnuTLS      string
+		connections int32
+		warns       bool
+	}{
+		{MigrationConfig{}, "3.7.9-2+deb12u5", 2, false},
+		{MigrationConfig{PostCopy: true}, "3.7.9-2+deb12u5", 1, true},
+		{MigrationConfig{MigrationConnections: 1}, "3.8.9-3", 1, true},
+		{MigrationConfig{PostCopy: true}, "3.8.11-1", 1, false},
+		{MigrationConfig{PostCopy: true, MigrationTLS: new(false)}, "3.8.9-3", 1, false},
+	} {
+		c.config.setDefaults()
+		require.NoError(t, c.config.check())
+		require.Equal(t, c.connections, c.config.MigrationConnections)
+		check, affected := c.config.checkGnuTLS(machine("var/lib/dpkg/status=Package: libgmp10\nVersion: 1.0.0\n\n" +
+			"Package: libgnutls30t64\nStatus: install ok installed\nSource: gnutls28\nVersion: " + c.gnuTLS + "\n"))
+		require.Equal(t, c.warns, affected, "%+v", c)
+		require.Empty(t, check.Blocks)
+	}
+}

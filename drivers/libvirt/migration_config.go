@@ -2,10 +2,15 @@ package libvirt
 
 import (
 	"cmp"
+	"io/fs"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // MigrationConfig has the keys of live migrations. The first two say how other hosts reach this one;
@@ -22,7 +27,8 @@ type MigrationConfig struct {
 	MigrationBandwidth uint64 `json:"live_migration_bandwidth"`
 	// MigrationDowntime is the longest that a guest is to stand still. Default: 500ms.
 	MigrationDowntime Duration `json:"live_migration_downtime"`
-	// MigrationConnections is the number of connections for the memory. Default: 1.
+	// MigrationConnections is the number of connections for the memory. Default: 2, or 1 with
+	// PostCopy.
 	MigrationConnections int32 `json:"live_migration_parallel_connections"`
 	// MigrationTimeout is the time for each GiB of memory and copied disks, with at least two. Default:
 	// 800s.
@@ -40,7 +46,10 @@ func (c *MigrationConfig) setDefaults() {
 	c.MigrationURI = cmp.Or(c.MigrationURI, "qemu+tls://%s/system")
 	c.MigrationTLS = cmp.Or(c.MigrationTLS, new(strings.Contains(c.MigrationURI, "+tls:")))
 	c.MigrationDowntime = cmp.Or(c.MigrationDowntime, Duration(500*time.Millisecond))
-	c.MigrationConnections = cmp.Or(c.MigrationConnections, 1)
+	if c.PostCopy {
+		c.MigrationConnections = cmp.Or(c.MigrationConnections, 1)
+	}
+	c.MigrationConnections = cmp.Or(c.MigrationConnections, 2) // one can crash QEMU, see checkGnuTLS
 	c.MigrationTimeout = cmp.Or(c.MigrationTimeout, Duration(800*time.Second))
 	c.MigrationTimeoutAction = cmp.Or(c.MigrationTimeoutAction, "abort")
 	c.AutoConverge = cmp.Or(c.AutoConverge, new(true))
@@ -71,4 +80,31 @@ func checkMigrationURI(uri string) error {
 		return invalid("the destination has the invalid URI %q", uri)
 	}
 	return nil
+}
+
+// gnuTLSPackage finds the version of the installed GnuTLS in the database of dpkg.
+var gnuTLSPackage = lazyregexp.New(`(?m)^Package: libgnutls30(?:t64)?\nStatus: .* installed\n(?:.+\n)*?` +
+	`Version: (\d+)\.(\d+)\.(\d+)`)
+
+// checkGnuTLS returns a warning if live migrations can crash a guest. After each 32 GiB on one connection,
+// GnuTLS before 3.8.11 changes its keys while another thread of QEMU uses them. Migrations with several
+// connections are not affected. RHEL has the fix in older versions, so only dpkg is asked.
+func (c *MigrationConfig) checkGnuTLS(root fs.FS) (_ driver.HostCheck, affected bool) {
+	if c.MigrationConnections != 1 || !*c.MigrationTLS {
+		return driver.HostCheck{}, false
+	}
+	packages, _ := fs.ReadFile(root, "var/lib/dpkg/status") // other distributions have none
+	found := gnuTLSPackage().FindStringSubmatch(string(packages))
+	if found == nil {
+		return driver.HostCheck{}, false
+	}
+	var version []int
+	for _, digits := range found[1:] {
+		n, _ := strconv.Atoi(digits) // the pattern admits only digits
+		version = append(version, n)
+	}
+	text := "GnuTLS " + strings.Join(found[1:], ".") + " can crash a guest whose live migration sends more than " +
+		"32 GiB over one connection; remove live_migration_permit_post_copy and " +
+		"live_migration_parallel_connections, or install GnuTLS 3.8.11"
+	return driver.HostCheck{Name: "gnutls", Text: text}, slices.Compare(version, []int{3, 8, 11}) < 0
 }

@@ -135,7 +135,7 @@ func TestLiveMigrationKeepsDisks(t *testing.T) {
 	shared := map[string]any{"shared_storage": true, "disk_cache": "none"}
 	for name, hosts := range map[string][2]map[string]any{
 		"to raw":             {nil, {"images_type": "raw"}},
-		"from raw, parallel": {{"images_type": "raw", "live_migration_parallel_connections": 2}, nil},
+		"from raw, 1 stream": {{"images_type": "raw", "live_migration_parallel_connections": 1}, nil},
 		"shared":             {shared, shared},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -31,6 +31,9 @@ type IssueRequest struct {
 	Name  string `json:"name,omitempty"`  // "" is the common name in CSR
 	Usage string `json:"usage,omitempty"` // client, server or signing; "" is client
 	Days  int    `json:"days,omitempty"`  // 0 is 365
+	// User is the name or id of the holder; "" is the caller. A client certificate is revoked when its holder loses
+	// access to the project. Only managers and administrators may name one.
+	User string `json:"user,omitempty"`
 }
 
 // Authority returns the CA of the token's project.

@@ -23,7 +23,7 @@ type issuedView struct {
 	ID        string   `json:"id" column:"ID"`
 	Name      string   `json:"name" column:"Name"`
 	Usage     string   `json:"usage" column:"Usage"`
-	UserID    string   `json:"user_id"`
+	UserID    string   `json:"user_id" column:"User ID"`
 	NotAfter  timeText `json:"not_after" column:"Expires"`
 	RevokedAt timeText `json:"revoked_at" column:"Revoked"`
 }
@@ -118,6 +118,7 @@ func issueCommand() *definition {
 		flags: func(set *flag.FlagSet) {
 			set.StringVar(&req.Usage, "usage", "client", "The `USAGE`: client, server, or signing for images")
 			set.IntVar(&req.Days, "days", 365, "The `NUMBER` of days for which it is valid")
+			holderFlag(set, &req.User)
 			set.StringVar(&file, "csr", "", "Sign the request in `FILE` instead of making a key. - is standard input")
 		},
 		check: func() error { return usageIf(req.Days < 1, "invalid -days %d (want 1 or more)", req.Days) },
@@ -136,6 +137,11 @@ func issueCommand() *definition {
 		q.notef("Issued: %s.", c.ID)
 		return q.print(c, func(w io.Writer) { fmt.Fprint(w, c.PEM, c.Key) })
 	})
+}
+
+func holderFlag(set *flag.FlagSet, user *string) {
+	set.StringVar(user, "user", "", "The `USER` who holds the certificate; for managers. A client's certificate is "+
+		"revoked when that user leaves the project. Default: you")
 }
 
 // issue gets a certificate, and makes its key unless req has a CSR.

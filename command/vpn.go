@@ -19,15 +19,17 @@ func init() {
 	registerParent(groupUse, "vpn", "Reach a private network by OpenVPN", "Manages the project's OpenVPN server.")
 	register(createVPNCommand)
 	register(func() *definition {
+		var user string
 		return r.command(definition{name: "profile", usage: "[options] NAME", min: 1, max: 1,
 			synopsis: "Print a profile for another client",
+			flags:    func(set *flag.FlagSet) { holderFlag(set, &user) },
 			prose: "Prints a profile for OpenVPN with a new key, and a certificate for a year. " +
 				"`kilonova ca revoke NAME` ends it."}, func(ctx context.Context, q *request) error {
 			v, err := q.connection.native.VPN(ctx)
 			if err != nil {
 				return err
 			}
-			return q.printProfile(ctx, v, q.args[0])
+			return q.printProfile(ctx, v, api.IssueRequest{Name: q.args[0], User: user})
 		})
 	})
 	register(func() *definition {
@@ -93,14 +95,14 @@ func createVPNCommand() *definition {
 			return err
 		}
 		q.notef("The VPN starts at %s, port %d, in the instance %s.", v.Address, v.Port, v.InstanceID)
-		if err := q.printProfile(ctx, v, q.args[0]); err != nil {
+		if err := q.printProfile(ctx, v, api.IssueRequest{Name: q.args[0]}); err != nil {
 			return fmt.Errorf("%w; `kilonova vpn profile NAME` tries again", err)
 		}
 		return nil
 	})
 }
 
-func (q *request) printProfile(ctx context.Context, v api.VPN, name string) error {
+func (q *request) printProfile(ctx context.Context, v api.VPN, req api.IssueRequest) error {
 	if v.State == "invalid" {
 		return fmt.Errorf("the VPN is invalid: %s (want it deleted and created again)", pick(v.Address == "",
 			"no port is forwarded to it", "its instance was deleted or its certificate revoked"))
@@ -109,7 +111,7 @@ func (q *request) printProfile(ctx context.Context, v api.VPN, name string) erro
 	if err != nil {
 		return err
 	}
-	c, err := q.issue(ctx, api.IssueRequest{Name: name})
+	c, err := q.issue(ctx, req)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/server/authority"
 	"github.com/kilonova-cloud/kilonova/server/notification"
 )
 
@@ -64,6 +65,10 @@ func (a *agent) newAuditor() *notification.Auditor {
 // addDuties adds the duties of the leader that the core does not know.
 func (a *agent) addDuties(cfg *cluster.Config) {
 	cfg.VolumeUsageInterval = a.config.Server.Notifications.VolumeUsageInterval
+	if a.config.Server.Identity.Keystone.AuthURL == "" {
+		revoke := func(ctx context.Context, l cluster.Lead) { authority.KeepRevoking(ctx, l) }
+		cfg.Duties = append(cfg.Duties, backgroundDuty("client-certificates", revoke))
+	}
 	if a.notifications = a.newNotifications(); a.notifications != nil {
 		cfg.Duties = append(cfg.Duties, cluster.Duty{
 			Name: "notifications", Start: func(ctx context.Context, l cluster.Lead) (func(), error) {

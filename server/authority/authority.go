@@ -29,10 +29,12 @@ import (
 
 // The rules.
 var (
-	RuleShow   = policy.Define("kilonova:ca:show", policy.ReaderOrAdmin)
-	RuleIssue  = policy.Define("kilonova:ca:issue", policy.MemberOrAdmin)
-	RuleRevoke = policy.Define("kilonova:ca:revoke", policy.MemberOrAdmin)
-	RuleDelete = policy.Define("kilonova:ca:delete", policy.MemberOrAdmin)
+	RuleShow  = policy.Define("kilonova:ca:show", policy.ReaderOrAdmin)
+	RuleIssue = policy.Define("kilonova:ca:issue", policy.MemberOrAdmin)
+	// A member who could name another holder could keep a certificate after leaving the project.
+	ruleIssueForUser = policy.Define("kilonova:ca:issue_for_user", policy.ManagerOrAdmin)
+	RuleRevoke       = policy.Define("kilonova:ca:revoke", policy.MemberOrAdmin)
+	RuleDelete       = policy.Define("kilonova:ca:delete", policy.MemberOrAdmin)
 )
 
 const (
@@ -108,6 +110,10 @@ func Issue(ctx context.Context, core nomadlike.Core, c policy.Caller,
 	}
 	template.SerialNumber, template.Subject.Organization = serial(id), []string{string(c.ProjectID)}
 	issued, err := fsm.Retry(ctx, core, func(r state.Reader) (*authorities.Certificate, error) {
+		holder, err := holderOf(r, c, req.User)
+		if err != nil {
+			return nil, err
+		}
 		s, entry, err := signerFor(r, c.ProjectID, now)
 		if err != nil {
 			return nil, err
@@ -121,7 +127,7 @@ func Issue(ctx context.Context, core nomadlike.Core, c policy.Caller,
 			return nil, invalid("the certificate cannot be made: %v", err)
 		}
 		issued := authorities.Certificate{ProjectID: c.ProjectID, ID: id.String(), Name: req.Name,
-			Usage: cmp.Or(req.Usage, authorities.Client), UserID: c.UserID, DER: der, CreatedAt: structs.TimeOf(now),
+			Usage: cmp.Or(req.Usage, authorities.Client), UserID: holder, DER: der, CreatedAt: structs.TimeOf(now),
 			NotAfter: structs.TimeOf(template.NotAfter)}
 		root = entry.PEM
 		_, err = authorities.Issue.Propose(ctx, core, &authorities.IssueRequest{Authority: entry, Certificate: issued})
@@ -140,24 +146,31 @@ func Revoke(ctx context.Context, core nomadlike.Core, c policy.Caller, id string
 		if err != nil || target.RevokedAt != 0 {
 			return none, err
 		}
-		a, now := authorities.Get(r, c.ProjectID), structs.TimeOf(time.Now())
-		s, err := load(a)
-		if err != nil {
-			return none, err
-		}
-		var revoked []x509.RevocationListEntry
-		for one := range authorities.Certificates(r, c.ProjectID) {
-			if one.RevokedAt != 0 || one.ID == target.ID {
-				revoked = append(revoked, x509.RevocationListEntry{SerialNumber: serial(uuid.MustParse(one.ID)),
-					RevocationTime: cmp.Or(one.RevokedAt, now).Time()})
-			}
-		}
-		req := &authorities.RevokeRequest{ProjectID: c.ProjectID, ID: target.ID, CRLNumber: a.CRLNumber + 1, Now: now}
-		if req.CRL, err = s.crl(req.CRLNumber, revoked, now.Time()); err != nil {
-			return none, err
-		}
-		return authorities.Revoke.Propose(ctx, core, req)
+		return none, revoke(ctx, core, r, target)
 	})
+	return err
+}
+
+// revoke signs the CRL that follows the one in r, with target in it. The error is structs.IsChanged if r is outdated.
+func revoke(ctx context.Context, p fsm.Proposer, r state.Reader, target *authorities.Certificate) error {
+	a, now := authorities.Get(r, target.ProjectID), structs.TimeOf(time.Now())
+	s, err := load(a)
+	if err != nil {
+		return err
+	}
+	var revoked []x509.RevocationListEntry
+	for one := range authorities.Certificates(r, a.ProjectID) {
+		if one.RevokedAt != 0 || one.ID == target.ID {
+			revoked = append(revoked, x509.RevocationListEntry{SerialNumber: serial(uuid.MustParse(one.ID)),
+				RevocationTime: cmp.Or(one.RevokedAt, now).Time()})
+		}
+	}
+	req := &authorities.RevokeRequest{ProjectID: a.ProjectID, ID: target.ID, CRLNumber: a.CRLNumber + 1, Now: now}
+	req.CRL, err = s.crl(req.CRLNumber, revoked, now.Time())
+	if err != nil {
+		return err
+	}
+	_, err = authorities.Revoke.Propose(ctx, p, req)
 	return err
 }
 

@@ -24,6 +24,7 @@ type Request struct {
 	Name      string            // its common name
 	Usage     authorities.Usage // "" is authorities.Client
 	Days      int               // 0 is a year
+	User      string            // name or id of its holder; "" is the caller
 	PublicKey crypto.PublicKey
 	// DNSNames and Addresses are the alternative names. Those of a server also get Name.
 	DNSNames  []string

@@ -92,8 +92,12 @@ func OfUser(rd state.Reader, user structs.UserID) []api.ResourceGroup {
 		stays("volume", v.UserID, v)
 	}
 	for c := range state.From[authorities.Certificate](rd, "issued_certificates", "") {
-		if c.RevokedAt == 0 {
-			stays("issued-certificate", c.UserID, c)
+		switch {
+		case c.RevokedAt != 0 || c.UserID != user:
+		case c.Usage == authorities.Client: // authority.KeepRevoking revokes it
+			l.add("issued-certificate", api.FateDeleted, describe(c))
+		default:
+			l.add("issued-certificate", api.FateStays, describe(c))
 		}
 	}
 	return l.groups

@@ -14,7 +14,8 @@ import (
 
 var issueSchema = schema.Must(`{"title": "IssueRequest",
 	"type": "object", "additionalProperties": false, "required": ["csr"], "properties": {
-	"csr": {"type": "string"}, "name": {"type": "string"}, "usage": {"type": "string"}, "days": {"type": "integer"}}}`)
+	"csr": {"type": "string"}, "name": {"type": "string"}, "usage": {"type": "string"}, "days": {"type": "integer"},
+	"user": {"type": "string"}}}`)
 
 // authorityRoutes work on the token's project.
 func authorityRoutes() []httpapi.Route {
@@ -80,6 +81,7 @@ func issue(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	req.Name, req.Usage, req.Days = cmp.Or(in.Name, req.Name), authorities.Usage(in.Usage), in.Days
+	req.User = in.User
 	c, _, err := authority.Issue(r.Context(), r.Core, r.Caller, req)
 	if err != nil {
 		return nil, err

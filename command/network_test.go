@@ -110,8 +110,12 @@ func TestSecurityGroups(t *testing.T) {
 	require.Contains(t, do(t, "security-group allow -protocol udp -port 8000-8099 -from 10.0.0.9 web"),
 		"udp 8000-8099 from 10.0.0.9/32")
 	require.Contains(t, do(t, "security-group allow -protocol icmp -from ::/0 web"), "ipv6-icmp from ::/0")
-	require.Contains(t, do(t, "security-group allow -from default web"), "all from group default")
-	require.Contains(t, refused(t, "security-group allow -from nobody web"), `no security group with the id or name`)
+	for _, flags := range []string{"", "-protocol TCP ", "-protocol 17 ", "-from default ", "-to 10.0.0.0/8 "} {
+		require.Contains(t, run(t, strings.Fields("security-group allow "+flags+"web")...).err, "or add -all")
+	}
+	require.Contains(t, do(t, "security-group allow -all -from default web"), "all from group default")
+	require.Contains(t, refused(t, "security-group allow -all -from nobody web"),
+		`no security group with the id or name`)
 	require.Contains(t, do(t, "security-group allow -protocol tcp -port 22 web"), "web already lets in tcp 22")
 	list := do(t, "security-group list")
 	require.Contains(t, list, "tcp 22 from 0.0.0.0/0")
@@ -194,8 +198,9 @@ func TestAllowFindsRuleWithoutPrefix(t *testing.T) {
 	propose(t, networks.SecurityGroupRuleCreate, c.core, &networks.SecurityGroupRuleCreateRequest{
 		Rules: []networks.SecurityGroupRule{{ID: "r", GroupID: web, IPVersion: 4, Protocol: "tcp"},
 			{ID: "replies", GroupID: web, IPVersion: 4, Protocol: "icmp", PortMin: new(0)}}})
-	require.Equal(t, "r", do(t, "security-group allow -protocol tcp web -t {{.id}}"))
-	for _, other := range []string{"-from ::/0", "-from 10.0.0.0/8", "-from web", "-port 22", "-protocol icmp"} {
+	require.Equal(t, "r", do(t, "security-group allow -all -protocol tcp web -t {{.id}}"))
+	for _, other := range []string{"-all -from ::/0", "-all -from 10.0.0.0/8", "-all -from web", "-port 22",
+		"-protocol icmp"} {
 		require.NotContains(t, do(t, "security-group allow -protocol tcp web "+other), "already")
 	}
 }

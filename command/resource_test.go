@@ -89,7 +89,7 @@ func TestNamesCannotControlTheTerminal(t *testing.T) {
 	newNetworkCloud(t)
 	const name = "red\x1b[31m\u009b2J\u202ex\u2066"
 	for _, line := range []string{"network create -cidr 10.1.0.0/24 NAME", "security-group create NAME",
-		"security-group allow NAME", "network list", "network list -json", "network list -columns name,mtu",
+		"security-group allow -all NAME", "network list", "network list -json", "network list -columns name,mtu",
 		"security-group list", "network delete NAMEx", "network delete NAME",
 		"security-group delete NAME"} {
 		r := run(t, strings.Fields(strings.ReplaceAll(line, "NAME", name))...)

@@ -41,19 +41,29 @@ func init() {
 
 func roleChange(verb, synopsis, method string) *definition {
 	var project string
+	var reach roleReach
 	return roleResource.command(definition{name: verb, usage: "-project=PROJECT [options] ROLE USER...", min: 2,
 		max:      -1,
 		synopsis: synopsis, required: []string{"project"},
-		prose: pick(verb == "grant", "Gives users", "Takes from users") + " a role in one project.\n\n" +
+		prose: pick(verb == "grant", "Gives users", "Takes from users") + " a role in a project. The roles admin " +
+			"and service count in the whole cloud, whatever the project.\n\n" +
 			"    kilonova role " + verb + " -project shop member alice bob",
 		flags: func(set *flag.FlagSet) {
 			set.StringVar(&project, "project", "", "Name or id of the `PROJECT`; required")
+			if verb == "grant" {
+				reach.register(set)
+			}
 		},
 	}, func(ctx context.Context, q *request) error {
 		in, err1 := projectResource.find(ctx, q.in, project)
 		role, err2 := roleResource.find(ctx, q.in, q.args[0])
 		if err := cmp.Or(err1, err2); err != nil {
 			return err
+		}
+		if verb == "grant" {
+			if err := reach.check(ctx, q, role, in); err != nil {
+				return err
+			}
 		}
 		return q.each(ctx, userResource, q.args[1:], func(user record) error {
 			path := projectResource.at(in.text("id"), userResource.at(user.text("id")),

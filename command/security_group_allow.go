@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,7 +23,7 @@ func init() {
 		return &definition{
 			name: "security-group allow", usage: "[options] ID|NAME",
 			synopsis: "Let traffic in to the instances of a group",
-			agent:    true, output: true, min: 1, max: 1, flags: c.flags, check: c.check,
+			agent:    true, output: true, min: 1, max: 1, flags: c.flags, check: c.checkAllow,
 			run: networkCommand(c.allow),
 			prose: "Adds a rule, by default for incoming traffic, to a security group. It applies at once, also " +
 				"to running instances. If the group has the rule already, nothing changes.\n\n" +
@@ -38,18 +39,33 @@ const anywhere = "0.0.0.0/0"
 type securityGroupAllow struct {
 	protocol, port, from, to string
 	min, max                 int
+	all                      bool
 }
 
 func (c *securityGroupAllow) flags(set *flag.FlagSet) {
-	set.StringVar(&c.protocol, "protocol", "", "`PROTOCOL`: tcp, udp, icmp or another one that the Network API knows. "+
-		"Default: all")
-	set.StringVar(&c.port, "port", "", "`PORT` or range, for example 80 or 8000-8099. Default: all")
+	set.StringVar(&c.protocol, "protocol", "", "`PROTOCOL`: tcp, udp, icmp or another one that the Network API knows")
+	set.StringVar(&c.port, "port", "", "`PORT` or range, for example 80 or 8000-8099")
+	set.BoolVar(&c.all, "all", false, "All ports of -protocol, or without it all traffic")
 	set.StringVar(&c.from, "from", anywhere, "Senders, as a `PREFIX` or as the name of a security group; ::/0 "+
 		"is all of IPv6")
 	set.StringVar(&c.to, "to", "", "Make it a rule for outgoing traffic to this `PREFIX` or security group")
 }
 
+// withPorts are the values of -protocol for which a rule without a port opens all ports.
+var withPorts = []string{"", "any", "0", "tcp", "6", "udp", "17", "dccp", "33", "sctp", "132", "udplite", "136"}
+
+func (c *securityGroupAllow) checkAllow() error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	return usageIf(c.port == "" && !c.all && slices.Contains(withPorts, c.protocol),
+		"this rule would open all ports: name one, as in -protocol tcp -port 22, or add -all")
+}
+
 func (c *securityGroupAllow) check() error {
+	if c.all && c.port != "" {
+		return usagef("-all conflicts with -port")
+	}
 	if c.to != "" && c.from != anywhere {
 		return usagef("-to conflicts with -from")
 	}

@@ -86,8 +86,8 @@ func (c *securityGroupAllow) chooseRules(ctx context.Context, n *networkClient, 
 		}
 		return ids, nil
 	}
-	if c.protocol != "" || c.from != anywhere || c.to != "" {
-		return nil, usagef("ids of rules conflict with -protocol, -port, -from and -to")
+	if c.protocol != "" || c.from != anywhere || c.to != "" || c.all {
+		return nil, usagef("ids of rules conflict with -protocol, -port, -from and -to, and with -all")
 	}
 	for _, prefix := range asked {
 		var found []string

@@ -28,8 +28,9 @@ func init() {
 	register(func() *definition { return listCommand[userView](userResource, "Lists users; for administrators.") })
 	register(func() *definition { return statusCommand[userView](userResource) })
 	register(func() *definition {
-		return deleteCommand(userResource, "Deletes users with their key pairs; for administrators. Their instances "+
-			"stay. Their jobs need another member to run them.", deleteUser)
+		return deleteCommand(userResource, "Deletes users with their key pairs, and revokes their client "+
+			"certificates; for administrators. Their instances stay. Their jobs need another member to run them.",
+			deleteUser)
 	})
 	register(func() *definition { return enableCommand(userResource, true) })
 	register(func() *definition { return enableCommand(userResource, false) })
@@ -40,6 +41,7 @@ func init() {
 func userCreate() *definition {
 	var domain, project, role, email, description string
 	var password newPassword
+	var reach roleReach
 	return userResource.command(definition{name: "create", usage: "[options] NAME", synopsis: "Create a user",
 		output: true, min: 1, max: 1,
 		prose: "Creates a user, and asks for its password; for administrators. With -project the user can work there " +
@@ -51,14 +53,25 @@ func userCreate() *definition {
 			domainFlag(set, &domain)
 			descriptionFlag(set, &description)
 			password.register(set)
+			reach.register(set)
 		},
 		check: func() error { return usageIf(role != "" && project == "", "-role needs -project") },
 	}, func(ctx context.Context, q *request) error {
-		domainID, err1 := q.idOf(ctx, domainResource, domain)
-		projectID, err2 := q.idOf(ctx, projectResource, project)
-		roleID, err3 := q.idOf(ctx, roleResource, pick(project == "", "", cmp.Or(role, "member")))
-		if err := cmp.Or(err1, err2, err3); err != nil {
+		domainID, err := q.idOf(ctx, domainResource, domain)
+		if err != nil {
 			return err
+		}
+		var projectID, roleID string
+		if project != "" {
+			in, err1 := projectResource.find(ctx, q.in, project)
+			granted, err2 := roleResource.find(ctx, q.in, cmp.Or(role, "member"))
+			if err := cmp.Or(err1, err2); err != nil {
+				return err
+			}
+			if err := reach.check(ctx, q, granted, in); err != nil {
+				return err
+			}
+			projectID, roleID = in.text("id"), granted.text("id")
 		}
 		secret, err := password.read(ctx, q.session, q.args[0])
 		if err != nil {

@@ -3,12 +3,41 @@ package command
 import (
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/command/agent"
 )
+
+func TestCloudWideRolesNeedAFlag(t *testing.T) {
+	newNetworkCloud(t)
+	do(t, "project create shop")
+	owner := do(t, "role create -t {{.id}} owner")
+	do(t, "api PUT /identity/v3/roles/"+owner+"/implies/"+do(t, "role create -t {{.id}} deputy"))
+	roles := strings.Fields(do(t, "role list -columns name,id"))
+	idOf := func(name string) string { return roles[slices.Index(roles, name)+1] }
+	do(t, "api PUT /identity/v3/roles/"+idOf("deputy")+"/implies/"+idOf("service"))
+	create := func(args ...string) string {
+		args = append([]string{"user", "create", "-password-stdin"}, args...)
+		return runWith(t, t.Context(), "secret\n", args...).err
+	}
+	for _, role := range []string{"admin", "ADMIN", idOf("admin"), "service", "owner"} {
+		require.Contains(t, refused(t, "role grant -project shop "+role+" admin"), "grant the role manager instead")
+		require.Contains(t, create("-project", "shop", "-role", role, "alice"), "or add -whole-cloud")
+	}
+	require.NotContains(t, do(t, "user list"), "alice")
+	require.NotContains(t, do(t, "role grants"), "shop")
+
+	create("-project", "shop", "-role", "admin", "-whole-cloud", "alice")
+	do(t, "role grant -project shop -whole-cloud service alice")
+	do(t, "role grant -project shop manager alice")
+	do(t, "role grant -project admin admin alice")
+	require.Len(t, strings.Fields(do(t, "role grants -user alice -columns role")), 1+4)
+	do(t, "role revoke -project shop admin alice")
+}
 
 func TestProjectsUsersRolesAndQuotas(t *testing.T) {
 	newNetworkCloud(t)

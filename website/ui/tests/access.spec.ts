@@ -66,6 +66,19 @@ test("an administrator sets up a project, in which a new user then works", async
   await answer(page, "Revoke");
   await expect(members).toHaveText([/member/]);
 
+  await press(page, "Grant a role…");
+  await dialog.getByLabel("User").selectOption("alice");
+  await dialog.getByLabel("Role").selectOption("admin");
+  await press(dialog, "Grant");
+  await expect(dialog).toContainText("For this project alone, choose manager.");
+  await expect(members).toHaveText([/member/]);
+  await dialog.getByLabel("Give power over the whole cloud").check();
+  expect(await copied(page, "kilonova")).toContain("-whole-cloud");
+  await press(dialog, "Grant");
+  await press(page, "Revoke admin from alice");
+  await answer(page, "Revoke");
+  await expect(members).toHaveText([/member/]);
+
   const alice = await browser.newPage();
   await alice.goto(`${cloud.url}/ui/`);
   await alice.getByLabel("User").fill("alice");

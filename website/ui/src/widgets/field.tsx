@@ -73,9 +73,9 @@ export function Select(props: Labelled & { options: Option[]; none?: string; ini
   );
 }
 
-export const Check = ({ label, name, initial }: Labelled & { initial?: boolean }) => (
+export const Check = ({ label, name, initial, required }: Labelled & { initial?: boolean; required?: boolean }) => (
   <label class="check">
-    <input type="checkbox" name={name} defaultChecked={initial} /> {label}
+    <input type="checkbox" name={name} defaultChecked={initial} required={required} /> {label}
   </label>
 );
 

@@ -1,6 +1,6 @@
 // Projects, users and roles, which the Identity API and both commands treat alike.
 import { type Change, operands, option } from "../../api/change";
-import { list } from "../../api/http";
+import { ApiError, list } from "../../api/http";
 import { identity } from "../../api/openstack";
 import type { Named } from "../../api/session";
 import type { Values } from "../../widgets/field";
@@ -59,10 +59,41 @@ export interface Grant {
   role: string;
   holder: "user" | "group";
   id: string;
+  /** The user has agreed that the role counts in all projects. */
+  wholeCloud?: boolean;
 }
 
-export const granting = ({ project, role, holder, id }: Grant, give: boolean): Change => ({
+/** The roles that count in all projects. The projects that exist for such users have the same names. */
+const cloudWideNames = ["admin", "service"];
+
+export interface Role extends Item {
+  /** The role, or one that it implies, gives power over the whole cloud. */
+  cloudWide: boolean;
+}
+
+export async function listRoles(): Promise<Role[]> {
+  type Inference = { prior_role: Named; implies: Named[] };
+  // The manager of a domain cannot read the rules. The server does not let such a user grant these roles.
+  const inferences = list<Inference>(`${identity}/role_inferences`, "role_inferences").catch((error) => {
+    if (error instanceof ApiError && error.status === 403) return [];
+    throw error;
+  });
+  const [roles, rules] = await Promise.all([listOf("role"), inferences]);
+  const wide = new Set(roles.filter(({ name }) => cloudWideNames.includes(name.toLowerCase())).map(({ id }) => id));
+  // The loop also visits the roles that it adds.
+  for (const id of wide) {
+    for (const rule of rules) if (rule.implies.some((implied) => implied.id === id)) wide.add(rule.prior_role.id);
+  }
+  return roles.map((role) => ({ ...role, cloudWide: wide.has(role.id) }));
+}
+
+export const isOrdinary = ({ name, domain_id }: Item) => domain_id !== "default" || !cloudWideNames.includes(name);
+
+export const granting = ({ project, role, holder, id, wholeCloud }: Grant, give: boolean): Change => ({
   requests: [{ method: give ? "PUT" : "DELETE", path: `${pathOf("project", project)}/${holder}s/${id}/roles/${role}` }],
-  kilonova: holder === "user" ? [["role", give ? "grant" : "revoke", `-project=${project}`, role, id]] : undefined,
+  kilonova:
+    holder === "user"
+      ? [["role", give ? "grant" : "revoke", wholeCloud && "-whole-cloud", `-project=${project}`, role, id]]
+      : undefined,
   openstack: [["role", give ? "add" : "remove", `--project=${project}`, `--${holder}=${id}`, role]],
 });

@@ -11,10 +11,10 @@ import { Select } from "../../widgets/field";
 import { Await, Card, Empty, Page } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
-import { enabling, granting, type Item, immutable, listOf, optionsOf, pathOf } from "./identity";
+import { enabling, granting, type Item, immutable, listOf, listRoles, optionsOf, pathOf } from "./identity";
 import { DeleteProject } from "./projects";
 import { Quotas } from "./quotas";
-import { RoleField } from "./roles";
+import { RoleField, WholeCloud } from "./roles";
 
 interface Assignment {
   role: Named;
@@ -25,18 +25,25 @@ interface Assignment {
 
 const holderOf = ({ user, group }: Assignment) => user ?? group ?? { id: "", name: "" };
 
-async function grant({ id: project, name }: Item) {
-  const [users, roles] = await Promise.all([listOf("user"), listOf("role")]);
+async function grant(project: Item) {
+  const [users, roles] = await Promise.all([listOf("user"), listRoles()]);
   ask({
-    title: `Grant a role in ${name}`,
+    title: `Grant a role in ${project.name}`,
     verb: "Grant",
-    body: (
+    body: (values) => (
       <>
         <Select label="User" name="user" options={[{ id: "", name: "Choose…" }, ...optionsOf(users)]} />
         <RoleField roles={roles} />
+        <WholeCloud {...{ roles, project, values }} />
       </>
     ),
-    change: (values) => granting({ project, role: values.text("role"), holder: "user", id: values.text("user") }, true),
+    change: (values) => {
+      const [role, id] = [values.text("role"), values.text("user")];
+      return granting(
+        { project: project.id, role, holder: "user", id, wholeCloud: values.checked("whole-cloud") },
+        true,
+      );
+    },
   });
 }
 

@@ -1,10 +1,10 @@
 import { useLoad } from "../../live/load";
 import { Button } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
-import { Input, Select } from "../../widgets/field";
+import { Check, Input, Select, type Values } from "../../widgets/field";
 import { Await, Empty } from "../../widgets/page";
 import { Table } from "../../widgets/table";
-import { creation, deletion, type Item, immutable, listOf, optionsOf } from "./identity";
+import { creation, deletion, type Item, immutable, isOrdinary, listOf, optionsOf, type Role } from "./identity";
 
 /** What the default policy gives these roles. */
 const meanings = new Map([
@@ -12,7 +12,7 @@ const meanings = new Map([
   ["manager", "A member with some more rights in the project."],
   ["member", "Creates and changes what the project has."],
   ["reader", "Looks at what the project has."],
-  ["service", "For other services of the cloud."],
+  ["service", "For other services. It counts in the whole cloud."],
 ]);
 
 export const RoleField = ({ roles }: { roles: Item[] }) => (
@@ -21,9 +21,22 @@ export const RoleField = ({ roles }: { roles: Item[] }) => (
     name="role"
     options={optionsOf(roles)}
     initial={roles.find(({ name }) => name === "member")?.id}
-    hint="The role admin on any project makes an administrator of the whole cloud."
   />
 );
+
+/** Keeps the form from granting power over the whole cloud on an ordinary project, until the user agrees. */
+export function WholeCloud({ roles, project, values }: { roles: Role[]; project?: Item; values: Values }) {
+  const role = roles.find(({ id }) => id === values.text("role"));
+  if (!role?.cloudWide || !project || !isOrdinary(project)) return null;
+  return (
+    <>
+      <p>
+        The role {role.name} counts in all projects, not only in {project.name}. For this project alone, choose manager.
+      </p>
+      <Check label="Give power over the whole cloud" name="whole-cloud" required />
+    </>
+  );
+}
 
 const create = () =>
   ask({

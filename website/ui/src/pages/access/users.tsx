@@ -12,8 +12,8 @@ import { OfUser } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
-import { deletion, enabling, granting, type Item, labelOf, listOf, optionsOf, pathOf } from "./identity";
-import { RoleField } from "./roles";
+import { deletion, enabling, granting, type Item, labelOf, listOf, listRoles, optionsOf, pathOf } from "./identity";
+import { RoleField, WholeCloud } from "./roles";
 
 const Password = () => <Input label="Password" name="password" type="password" autocomplete="new-password" required />;
 
@@ -29,7 +29,16 @@ function creation(values: Values): Change {
       if (project)
         await orDelete(pathOf("user", id), () => perform(granting({ project, role, holder: "user", id }, true)));
     },
-    kilonova: [["user", "create", option("-email", email), membership, operands(name)]],
+    kilonova: [
+      [
+        "user",
+        "create",
+        option("-email", email),
+        membership,
+        values.checked("whole-cloud") && "-whole-cloud",
+        operands(name),
+      ],
+    ],
     openstack: [
       ["user", "create", "--password-prompt", option("--email", email), option("--project", project), operands(name)],
       ...(project ? (granting({ project, role, holder: "user", id: name }, true).openstack ?? []) : []),
@@ -38,11 +47,11 @@ function creation(values: Values): Change {
 }
 
 async function create() {
-  const [projects, roles] = await Promise.all([listOf("project"), listOf("role")]);
+  const [projects, roles] = await Promise.all([listOf("project"), listRoles()]);
   ask({
     title: "Create a user",
     verb: "Create",
-    body: (
+    body: (values) => (
       <>
         <div class="pair">
           <Input label="Name" name="name" required />
@@ -53,6 +62,7 @@ async function create() {
           <Select label="Project" name="project" none="None yet" options={optionsOf(projects)} />
           <RoleField roles={roles} />
         </div>
+        <WholeCloud {...{ roles, values }} project={projects.find(({ id }) => id === values.text("project"))} />
       </>
     ),
     change: creation,

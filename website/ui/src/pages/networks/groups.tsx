@@ -82,6 +82,7 @@ function allowance({ id }: Group, values: Values): Change {
     kilonova: [
       [
         ["security-group", "allow", ...option("-protocol", chosen), ...option("-port", ports)],
+        !ports && chosen !== "icmp" && "-all",
         [`-${direction === "egress" ? "to" : "from"}=${group || prefix}`, id],
       ],
     ],
@@ -108,7 +109,13 @@ const allow = (group: Group, groups: Group[]) =>
       <>
         <Select label="Direction" name="direction" options={directions} />
         <div class="pair">
-          <Select label="Protocol" name="protocol" none="any" options={["tcp", "udp", "icmp"]} initial="tcp" />
+          <Select
+            label="Protocol"
+            name="protocol"
+            none="any, with all ports"
+            options={["tcp", "udp", "icmp"]}
+            initial="tcp"
+          />
           <Input
             label="Ports"
             name="ports"

@@ -75,6 +75,7 @@ func TestBadArguments(t *testing.T) {
 		{"instance console -read-only a", "needs -attach, -listen or -url"},
 		{"instance console -url -protocol rdp a", "invalid -protocol"},
 		{"console-proxy server-1", "invalid address"},
+		{"console-proxy -listen :0 http://127.0.0.1:1", "without TLS"},
 		{"instance resize a", "missing -flavor, -confirm or -revert"},
 		{"instance resize -revert -confirm a", "-revert conflicts with"},
 		{"instance resize -flavor x -confirm -detach a", "-detach conflicts with"},

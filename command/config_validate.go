@@ -33,6 +33,9 @@ func runConfigValidate(_ context.Context, s *session, paths []string) error {
 	if err == nil && conf.Server.Enabled {
 		err = agent.CheckScheduler(conf.Server.Scheduler)
 	}
+	if err == nil && !conf.Insecure {
+		err = conf.Unencrypted()
+	}
 	if err != nil {
 		s.notef("The configuration cannot be used:\n%s", indent(err.Error()))
 		if ofService && os.Geteuid() > 0 {

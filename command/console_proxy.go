@@ -34,6 +34,7 @@ func init() {
 type consoleProxy struct {
 	listen, certFile, keyFile     string
 	caFile, clientCert, clientKey string
+	insecure                      bool
 }
 
 func (c *consoleProxy) flags(set *flag.FlagSet) {
@@ -43,6 +44,7 @@ func (c *consoleProxy) flags(set *flag.FlagSet) {
 	set.StringVar(&c.caFile, "ca-cert", "", "`FILE` with the CA of the servers; by default the system's")
 	set.StringVar(&c.clientCert, "client-cert", "", "`FILE` with a certificate for servers that require one")
 	set.StringVar(&c.clientKey, "client-key", "", "`FILE` with the key of -client-cert")
+	set.BoolVar(&c.insecure, "insecure", false, "Listen beyond loopback without -cert-file")
 }
 
 func (c *consoleProxy) run(ctx context.Context, s *session, args []string) error {
@@ -53,6 +55,12 @@ func (c *consoleProxy) run(ctx context.Context, s *session, args []string) error
 			return addressUsage(err)
 		}
 		servers = append(servers, server)
+	}
+	host, _, _ := net.SplitHostPort(c.listen) // Listen reports an invalid address
+	onLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	if c.certFile == "" && c.keyFile == "" && !onLoopback && !c.insecure {
+		return usagef("consoles on %s would carry what users type without TLS (want -cert-file, a loopback "+
+			"address in -listen, or -insecure)", c.listen)
 	}
 	own, err := tlsWithKeyPair(c.certFile, c.keyFile)
 	if err != nil {

@@ -43,7 +43,7 @@ func TestHungDisk(t *testing.T) {
 		const problem = "cannot write to its disk"
 		require.ErrorContains(t, f.cloud.get(leader.url()+"/v1/agent/health", new(any)), problem)
 		require.Regexp(t, "follower +yes +"+leader.name+".*"+problem, f.operate(other, "operator raft list-peers"))
-		metrics, err := exec.Command("curl", "-sf", "--noproxy", "*", leader.url()+"/v1/metrics").Output()
+		metrics, err := f.cloud.send(http.MethodGet, leader.url()+"/v1/metrics", "")
 		require.NoError(t, err)
 		for _, line := range []string{"raft_disk_error 1", "server_healthy 0", "server_leader 0"} {
 			require.Contains(t, string(metrics), "\nkilonova_"+line)

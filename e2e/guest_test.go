@@ -46,7 +46,10 @@ func newLibvirtDev(t *testing.T) *agent {
 		state: filepath.Join(data, "client"), env: []string{"KILONOVA_GUEST_IMAGE=" + guestImage(t)}}
 	require.NoError(t, os.Mkdir(a.dir, 0o700))
 	t.Cleanup(func() { removeMounts(a.state) })
-	a.args = []string{"-dev", "-driver", "libvirt", "-config", conf, "-data-dir", a.dir, "-bind", a.ip, "-name", "dev"}
+	// The address is not a loopback address, and the tests expect plain HTTP and the usual password.
+	require.NoError(t, os.WriteFile(filepath.Join(a.dir, "dev-password"), []byte("kilonova"), 0o600))
+	a.args = []string{"-dev", "-driver", "libvirt", "-config", conf, "-data-dir", a.dir, "-bind", a.ip, "-name", "dev",
+		"-insecure"}
 	a.start()
 	t.Cleanup(a.cleanup)
 	a.waitReady()

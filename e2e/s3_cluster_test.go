@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -141,7 +140,7 @@ func TestAWSObjectSurvivesTheLossOfAServer(t *testing.T) {
 		all[fmt.Sprint(i)] = randomObject(size)
 		require.NoError(t, f.put(lost, fmt.Sprint(i), all[fmt.Sprint(i)]))
 	}
-	metrics, err := exec.Command("curl", "-sf", "--noproxy", "*", lost.url()+"/v1/metrics").Output()
+	metrics, err := f.cloud.send(http.MethodGet, lost.url()+"/v1/metrics", "")
 	require.NoError(t, err)
 	require.Regexp(t, `\nkilonova_objects{project="\w+"} 5\n`, string(metrics))
 	lost.kill()

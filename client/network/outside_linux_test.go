@@ -123,7 +123,8 @@ func TestClusterPortsAreClosedBehindNAT(t *testing.T) {
 	t.Parallel()
 	const api, rpc, volume = 4746, 4747, 20001
 	l := newLab(t, 2)
-	first, second, outside := l.hosts[0], l.hosts[1], l.newWorld()
+	first, second := l.hosts[0], l.hosts[1]
+	outside := l.newWorld()
 	n := l.network(networks.Network{}, "10.0.0.0/24")
 	l.gatewayHost(l.router(first.useNAT(Ports{true, rpc, rpc}, Ports{true, 20000, 24999}), n), first)
 	port := l.port(first, n, nil)

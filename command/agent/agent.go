@@ -95,6 +95,8 @@ type agent struct {
 	// others are the further regions of a development agent, and first is that agent in each of them.
 	others []*agent
 	first  *agent
+	// password is that of a development agent's users.
+	password string
 
 	jobs    *job.Service  // nil on a pure client
 	hasJobs chan struct{} // closed when jobs is set

@@ -2,8 +2,11 @@ package agent
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +16,7 @@ import (
 	"al.essio.dev/pkg/shellescape"
 	"github.com/google/uuid"
 
+	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -25,12 +29,46 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/identity/bootstrap"
 )
 
-// devPassword is the password of a development agent's users. The agent listens on this machine
-// only.
+// devPassword is the password of a development agent's users while it listens on loopback only.
 const devPassword = "kilonova"
+
+// devPasswordFile, in the data directory, has the password that replaces devPassword.
+const devPasswordFile = "dev-password"
 
 // guestImageName is the name of the image that a development agent imports.
 const guestImageName = "kilonova-guest"
+
+// chooseDevPassword sets the password of a development agent's users, before anything listens.
+func (a *agent) chooseDevPassword() error {
+	c := a.config
+	if !c.Dev {
+		return nil
+	}
+	if a.first != nil { // the regions share their users
+		a.password = a.first.password
+		return nil
+	}
+	file := filepath.Join(c.DataDir, devPasswordFile)
+	text, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	a.password = strings.TrimSpace(string(text))
+	if a.password != "" {
+		return nil
+	}
+	if !c.ExposesAPI() {
+		a.password = devPassword
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(c.DataDir, "server", "raft")); err == nil {
+		return fmt.Errorf("cannot listen on %s, because the users of this cloud have the password that the manual "+
+			"names: start it on loopback, give demo and admin one new password with `kilonova user password USER`, "+
+			"and write that password to %s", c.HTTP.Bind, file)
+	}
+	a.password = rand.Text()
+	return secretfile.Install(file, []byte(a.password+"\n"))
+}
 
 // startDev creates users, flavors and an image in a new development cluster, and prints how to use
 // it. In a cluster that has them, it adds only missing networks.
@@ -75,7 +113,7 @@ func (a *agent) startDev(ctx context.Context) error {
 		names = append(names, c.Region)
 	}
 	clouds, err := writeClouds(a.config.DataDir, a.httpURL()+"/identity/v3", a.config.Region, ca, "ca.pem",
-		[]credential{{AdminCloud, "admin", devPassword, "admin"}, {"kilonova-demo", "demo", devPassword, "demo"}},
+		[]credential{{AdminCloud, "admin", a.password, "admin"}, {"kilonova-demo", "demo", a.password, "demo"}},
 		names...)
 	if err != nil {
 		return err
@@ -141,7 +179,7 @@ func (a *agent) fillDev(ctx context.Context, r state.Reader) error {
 		return nil
 	}
 	now := structs.TimeOf(time.Now())
-	who, err := bootstrap.Request(bootstrap.Options{AdminPassword: devPassword, DemoPassword: devPassword,
+	who, err := bootstrap.Request(bootstrap.Options{AdminPassword: a.password, DemoPassword: a.password,
 		BcryptCost: 8, Now: now})
 	if err != nil {
 		return err

@@ -59,13 +59,9 @@ func TestAgentNotifies(t *testing.T) {
 		c := settings.GetNotificationCursor(r.server.Stale(), "webhook.audit")
 		return c != nil && c.Index >= index // an earlier cursor is written before the delivery is counted
 	}, timeout, 5*time.Millisecond)
-	resp, err := http.Get(r.httpURL() + "/v1/metrics")
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	require.Contains(t, string(text), `kilonova_notifications_delivered_total{sink="webhook.audit"} 1`)
-	require.Contains(t, string(text), `kilonova_notifications_failures_total{sink="webhook.audit"} 1`)
+	text := r.request("GET /v1/metrics", "", r.tokenOf("admin")).body
+	require.Contains(t, text, `kilonova_notifications_delivered_total{sink="webhook.audit"} 1`)
+	require.Contains(t, text, `kilonova_notifications_failures_total{sink="webhook.audit"} 1`)
 	said := r.log.take()
 	require.Contains(t, said, "502 Bad Gateway")
 	require.NotContains(t, said, "t0ken")

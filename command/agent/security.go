@@ -37,27 +37,24 @@ func (a *agent) checkExposure() error {
 	for _, file := range c.ReadableSecrets {
 		a.logger.Warn("all users can read a file with a secret: run chmod o-r on it", "file", file)
 	}
-	switch {
-	case c.TLS.RPC || c.TLS.Auto:
-		if c.Server.Enabled && !c.TLS.VerifyHostID && !c.Dev {
-			a.logger.Warn("a client's certificate without a host id is valid for every host: set tls.verify_host_id")
-		}
-	case c.Insecure:
-		a.logger.Warn("insecure = true: RPC has no TLS, and everyone who reaches it controls the cluster",
-			"address", c.RPC.Bind)
-	case c.Exposed():
-		return fmt.Errorf("RPC on %s and Serf on %s would let everyone control the cluster without TLS (want -join "+
-			"with a token of `kilonova join-token create`, -bootstrap-expect 1 for the first server of a new "+
-			"cluster, your own certificates with tls.rpc, a loopback address, or insecure = true)",
-			c.RPC.Bind, c.Serf.Bind)
+	if (c.TLS.RPC || c.TLS.Auto) && c.Server.Enabled && !c.TLS.VerifyHostID && !c.Dev {
+		a.logger.Warn("a client's certificate without a host id is valid for every host: set tls.verify_host_id")
 	}
-	return nil
+	err := c.Unencrypted()
+	if err != nil && c.Insecure {
+		a.logger.Warn("insecure = true: listening beyond loopback without encryption", "risk", err)
+		return nil
+	}
+	return err
 }
 
 // newMember gets the agent's certificate and gossip keys, before anything listens.
 func (a *agent) newMember(ctx context.Context) (err error) {
 	c := a.config
 	if err := a.checkExposure(); err != nil {
+		return err
+	}
+	if err := a.chooseDevPassword(); err != nil {
 		return err
 	}
 	cfg := membership.Config{Dir: a.files(), Region: c.Region, Server: c.RunsServer(), Auto: c.TLS.Auto,

@@ -331,10 +331,11 @@ func TestOperatorCertificates(t *testing.T) {
 }
 
 // prepare does what an agent does before it listens.
-func prepare(t *testing.T, dir, flags string) (*agent, string, error) {
+func prepare(t *testing.T, dir, flags string, settings ...string) (*agent, string, error) {
 	set, f := config.NewFlagSet()
 	file := configtest.WriteFile(t, t.TempDir(), "a.hcl",
-		"advertise {\n http = \"192.0.2.1\"\n rpc = \"192.0.2.1\"\n serf = \"192.0.2.1\"\n}\n")
+		"advertise {\n http = \"192.0.2.1\"\n rpc = \"192.0.2.1\"\n serf = \"192.0.2.1\"\n}\n"+
+			strings.Join(settings, "\n"))
 	require.NoError(t, set.Parse(append(strings.Fields(flags), "-data-dir", dir, "-config", file)))
 	conf, err := config.Load(*f)
 	require.NoError(t, err)
@@ -363,6 +364,64 @@ func TestNoExposureWithoutTLS(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, a.config.TLS.Auto && a.config.TLS.HTTP && a.config.TLS.VerifyHostID)
 	require.Len(t, a.member.GossipKey(), 32)
+}
+
+func TestNoExposureOfHTTPAndGossip(t *testing.T) {
+	t.Parallel()
+	const first = "-server -bootstrap-expect 1"
+	dev, _, err := prepare(t, t.TempDir(), "-dev -driver fake -tls -bind 0.0.0.0")
+	require.NoError(t, err)
+	files := dev.config.TLS
+	own := func(http bool) string {
+		return fmt.Sprintf("tls {\n rpc = true\n http = %t\n ca_file = %q\n cert_file = %q\n key_file = %q\n}", http,
+			files.CAFile, files.CertFile, files.KeyFile)
+	}
+	key := fmt.Sprintf("server { encrypt = %q }", dev.config.Gossip.Encrypt)
+	for _, c := range []struct{ settings, refusal string }{
+		{own(false) + "\n" + key, "HTTP on 0.0.0.0:4746"},
+		{own(true), "gossip on 0.0.0.0:4748"},
+		{"tls { http = false }", "HTTP on 0.0.0.0:4746"},
+	} {
+		_, _, err := prepare(t, t.TempDir(), first, c.settings)
+		require.ErrorContains(t, err, c.refusal)
+		_, log, err := prepare(t, t.TempDir(), first+" -insecure", c.settings)
+		require.NoError(t, err)
+		require.Contains(t, log, c.refusal)
+	}
+	_, _, err = prepare(t, t.TempDir(), first, own(true), key)
+	require.NoError(t, err)
+	_, _, err = prepare(t, t.TempDir(), first, own(false), key, `addresses { http = "127.0.0.1" }`)
+	require.NoError(t, err, "a proxy on this machine ends TLS")
+	a, _, err := prepare(t, t.TempDir(), first+" -bind 127.0.0.1", `addresses { http = "0.0.0.0" }`)
+	require.NoError(t, err)
+	require.True(t, a.config.TLS.HTTP, "a new cluster encrypts HTTP by itself")
+}
+
+func TestDevBeyondLoopback(t *testing.T) {
+	t.Parallel()
+	start := func(dir, flags string) (*agent, error) {
+		a, _, err := prepare(t, dir, "-dev -driver fake "+flags)
+		return a, err
+	}
+	dir := t.TempDir()
+	exposed, err := start(dir, "-bind 0.0.0.0")
+	require.NoError(t, err)
+	require.True(t, exposed.config.TLS.HTTP)
+	require.Len(t, exposed.password, 26)
+	again, err := start(dir, "")
+	require.NoError(t, err)
+	require.Equal(t, exposed.password, again.password)
+	plain, err := start(t.TempDir(), "-bind 0.0.0.0 -insecure")
+	require.NoError(t, err)
+	require.NotContains(t, []string{devPassword, exposed.password}, plain.password)
+
+	dir = t.TempDir()
+	local, err := start(dir, "")
+	require.NoError(t, err)
+	require.Equal(t, devPassword, local.password)
+	require.NoError(t, os.MkdirAll(filepath.Join(dir, "server", "raft"), 0o700))
+	_, err = start(dir, "-bind 0.0.0.0")
+	require.ErrorContains(t, err, "the password that the manual names")
 }
 
 func TestWarnsOfAnotherClustersToken(t *testing.T) {
@@ -394,7 +453,8 @@ func TestMetricsToken(t *testing.T) {
 	t.Parallel()
 	r := startAgent(t, "tls { auto = true }\ntelemetry { token = \"lasting\" }\n")
 	get := func(path, token string) *httptest.ResponseRecorder {
-		w, req := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, path, nil) // not from loopback
+		w, req := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, path, nil)
+		req.RemoteAddr = "127.0.0.1:5" // users of the server's machine need a token, too
 		req.Header.Set("Authorization", "Bearer "+token)
 		r.http.srv.Handler.ServeHTTP(w, req)
 		return w

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"net/http"
+	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
@@ -52,6 +53,10 @@ func (a *agent) dashboardBanner() string {
 	if a.http == nil || !HasDashboard(&a.config.Server) || a.config.Server.Identity.Keystone.AuthURL != "" {
 		return ""
 	}
-	return "The dashboard (this link logs in once; then use admin or demo with the password " + devPassword +
-		"):\n\n  " + a.httpURL() + a.http.dashboard.LocalLink("admin", devPassword) + "\n\n"
+	password := devPassword
+	if a.password != devPassword { // the output may go to a log
+		password = "in " + filepath.Join(a.config.DataDir, devPasswordFile)
+	}
+	return "The dashboard (this link logs in once; then use admin or demo with the password " + password +
+		"):\n\n  " + a.httpURL() + a.http.dashboard.LocalLink("admin", a.password) + "\n\n"
 }

@@ -361,9 +361,6 @@ func defaultRole(r *httpapi.Route) string {
 	if text == "" {
 		text = "`" + r.Rule.Check() + "`"
 	}
-	if r.Loopback {
-		text = "this machine, else " + text
-	}
 	return text
 }
 

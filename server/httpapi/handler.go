@@ -279,7 +279,7 @@ func (s *Service) maxBody() int64 {
 // authenticate sets the caller's token. It writes the response and returns false if the token is
 // missing, invalid or not accepted. m is nil for an unknown path or method.
 func (c *call) authenticate(m *methodRoutes) bool {
-	if m == nil && c.service.OpenPaths || m != nil && m.needNoToken(c.r) {
+	if m == nil && c.service.OpenPaths || m != nil && m.needNoToken() {
 		return c.r.Method != http.MethodPost || c.awaitIdentities() // a body can have credentials
 	}
 	if !c.awaitIdentities() {
@@ -330,10 +330,10 @@ func (c *call) verify() (*Token, error) {
 }
 
 // needNoToken reports whether no route that could match the request needs a token.
-func (m *methodRoutes) needNoToken(r *http.Request) bool {
+func (m *methodRoutes) needNoToken() bool {
 	for _, list := range m.byAction {
 		for _, route := range list {
-			if !route.needsNoToken(r) {
+			if route.Rule != Anyone {
 				return false
 			}
 		}

@@ -96,7 +96,7 @@ func (c *call) authorize(req *Request) error {
 	req.Caller.WrongScope = !c.service.Scopes.Accepts(&req.Caller)
 	req.Caller.Refused = &c.refused
 	switch {
-	case rule == Anyone || c.token == nil && req.Route.needsNoToken(c.r):
+	case rule == Anyone:
 		return nil
 	case rule.ForTarget():
 		req.Caller = req.Caller.Require(rule)

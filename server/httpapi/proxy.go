@@ -37,7 +37,7 @@ func BehindProxies(proxies []netip.Prefix, next http.Handler) http.Handler {
 			client = a.WithZone("")
 		}
 		r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
-		r.Header.Set("X-Forwarded-For", client.String()) // so that the request does not count as a local one
+		r.Header.Set("X-Forwarded-For", client.String())
 		next.ServeHTTP(w, r)
 	})
 }

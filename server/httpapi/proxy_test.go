@@ -24,6 +24,5 @@ func TestBehindProxies(t *testing.T) {
 		r.RemoteAddr, r.Header = c.peer, http.Header{"X-Forwarded-For": {c.forwarded}, "X-Forwarded-Proto": {"https"}}
 		BehindProxies(proxies, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), r)
 		require.Equal(t, []string{c.client, c.proto}, []string{r.RemoteAddr, r.Header.Get("X-Forwarded-Proto")})
-		require.False(t, fromLoopback(r))
 	}
 }

@@ -93,8 +93,6 @@ type Route struct {
 	// Raw routes (uploads, downloads, streams) read r.Request.Body and may write to r.Writer. Their
 	// handlers return Written if they did.
 	Raw bool
-	// Loopback lets processes on this machine use the route without a token.
-	Loopback bool
 	// Audited puts the requests of all users into the audit log, unless they fail without effect.
 	Audited bool
 	// WatchesToken is set for a Raw route whose handler ends by itself when its token does. For

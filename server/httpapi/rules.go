@@ -1,9 +1,6 @@
 package httpapi
 
 import (
-	"net"
-	"net/http"
-
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -44,23 +41,4 @@ func (r *Request) Authorize(rule *policy.Rule, target policy.Target) error {
 // Can is Authorize for what is left out of an answer rather than refused.
 func (r *Request) Can(rule *policy.Rule, target policy.Target) bool {
 	return r.Caller.Can(rule, target)
-}
-
-// needsNoToken reports whether a route answers a request without a token.
-func (r *Route) needsNoToken(req *http.Request) bool {
-	return r.Rule == Anyone || r.Loopback && fromLoopback(req)
-}
-
-// fromLoopback reports whether a process on this machine sent the request, other than a proxy that
-// names its client.
-func fromLoopback(r *http.Request) bool {
-	if r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("Forwarded") != "" {
-		return false
-	}
-	host, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"net/http/httptest"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -34,30 +33,5 @@ func TestRules(t *testing.T) {
 			got = append(got, can(&Token{UserID: "u", ProjectID: project, Roles: roles}))
 		}
 		assert.Equal(t, []bool{c.unscoped, c.reader, c.member, c.manager, c.admin, c.svc}, got, c.rule.Name())
-	}
-}
-
-func TestLoopback(t *testing.T) {
-	t.Parallel()
-	s := &Service{Name: "native", Prefix: "/v1", Errors: TokenErrors{}, FollowsPolicy: true, Routes: []Route{
-		{Method: "GET", Path: "/metrics", Rule: Authenticated("test:authenticated"), Loopback: true, Handler: ok(1)}}}
-	h := newTestHandler(t, Options{}, s)
-	for _, c := range []struct {
-		addr, header string
-		status       int
-	}{{"127.0.0.1:5", "", 200}, {"[::1]:5", "", 200}, {"192.0.2.1:5", "", 401}, {"127.0.0.1:5", "X-Forwarded-For", 401},
-		{"@", "", 401}} {
-		r := httptest.NewRequest("GET", "/v1/metrics", nil)
-		r.RemoteAddr = c.addr
-		if c.header != "" {
-			r.Header.Set(c.header, "203.0.113.9")
-		}
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, r)
-		assert.Equal(t, c.status, w.Code, c)
-		r.Header.Set("X-Auth-Token", "reader")
-		w = httptest.NewRecorder()
-		h.ServeHTTP(w, r)
-		assert.Equal(t, 200, w.Code, c)
 	}
 }

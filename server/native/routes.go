@@ -171,7 +171,7 @@ func (s *service) metricsRoutes() []httpapi.Route {
 		return nil
 	}
 	route := func(path string, about *httpapi.Doc) httpapi.Route {
-		return httpapi.Route{Method: http.MethodGet, Path: path, Rule: ruleMetrics, Loopback: true, Raw: true,
+		return httpapi.Route{Method: http.MethodGet, Path: path, Rule: ruleMetrics, Raw: true,
 			Handler: s.metrics, Doc: about}
 	}
 	return []httpapi.Route{

@@ -45,7 +45,7 @@ func newLinked(t *testing.T, core *coretest.Core, name string) *linked {
 	})
 	native := &httpapi.Service{Name: "native", Prefix: "/v1", Errors: httpapi.TokenErrors{}, FollowsPolicy: true,
 		Routes: []httpapi.Route{
-			{Method: "GET", Path: "/where", Rule: ruleWhere, Loopback: true,
+			{Method: "GET", Path: "/where", Rule: ruleWhere,
 				Handler: func(r *httpapi.Request) (any, error) { return name + " for " + r.RemoteAddr, nil }},
 			{Method: "GET", Path: "/cut", Rule: httpapi.Anyone,
 				Handler: func(*httpapi.Request) (any, error) { panic(http.ErrAbortHandler) }}}}
@@ -85,10 +85,8 @@ func (l *linked) want(status int, token, method, path, body string, header ...st
 	return w
 }
 
-func TestForwardedRequestIsNotLoopback(t *testing.T) {
-	east, west, admin := newLinkedPair(t)
-	west.want(200, "", "GET", "/v1/where", "")
-	west.want(200, "", "GET", "/v1/where?region=west", "")
+func TestForwardedRequestNeedsAToken(t *testing.T) {
+	east, _, admin := newLinkedPair(t)
 	east.want(401, "", "GET", "/v1/where?region=west", "")
 	require.Contains(t, east.want(200, admin, "GET", "/v1/where?region=west", "", "X-Forwarded-For", "192.0.2.1").
 		Body.String(), "west for 127.0.0.1:0", "a client cannot choose its address")

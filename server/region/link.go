@@ -73,11 +73,9 @@ func (l *Link) serveConn(ctx context.Context, conn net.Conn) {
 	_, _ = io.Copy(io.Discard, conn)
 }
 
-// answer serves a request as if its client had sent it to this region's URL through a proxy, which is never a
-// process of this machine.
+// answer serves a request as if its client had sent it to this region's URL through a proxy.
 func (l *Link) answer(w http.ResponseWriter, r *http.Request) {
 	r.RemoteAddr = net.JoinHostPort(r.Header.Get("X-Forwarded-For"), "0")
-	r.Header.Set("Forwarded", "by=_region")
 	r.Header.Del("X-Forwarded-Host")
 	r.Header.Del("X-Forwarded-Proto")
 	l.asOwn(r)

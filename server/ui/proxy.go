@@ -33,8 +33,6 @@ func (h *Handler) proxy(w http.ResponseWriter, r *http.Request) error {
 	}
 	inner.Header.Set("X-Auth-Token", text)
 	inner.Header.Del("Accept-Language") // the dashboard is in English, and reads some messages
-	// With this header, not even a browser on this machine gets the routes that are open to loopback.
-	inner.Header.Set("Forwarded", "by=_ui")
 	out := &filter{ResponseWriter: w}
 	defer out.clean() // for a handler that writes nothing
 	h.o.API.ServeHTTP(out, inner)

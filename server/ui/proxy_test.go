@@ -74,7 +74,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	require.Equal(t, "192.0.2.7", w.records[0].Address)
 
 	w.remote = "127.0.0.1:1234"
-	w.want(200, "GET", "/v1/metrics", "")
+	w.want(401, "GET", "/v1/metrics", "")
 	w.want(403, "GET", "/ui/api/v1/metrics", "")
 }
 

@@ -43,8 +43,9 @@ type Config struct {
 	// Token from `kilonova join-token create`. The agent exchanges it for its certificate, the gossip
 	// key and the servers' addresses at its first start. It also enables the token's role.
 	JoinToken string `hcl:"join_token,optional" secret:"true"`
-	// Let RPC and Serf listen on other addresses than loopback without TLS. Everyone who reaches the
-	// RPC port then controls the cluster.
+	// Let HTTP, RPC and Serf listen on other addresses than loopback without encryption. Without TLS
+	// for RPC, everyone who reaches that port controls the cluster. It turns off no encryption that
+	// you have configured.
 	Insecure bool `hcl:"insecure,optional"`
 
 	Server    Server    `hcl:"server,block"`

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"io/fs"
 	"maps"
@@ -144,6 +146,16 @@ func devTLS(l *loader, dir string) error {
 	l.set(setting{"tls.http", true, "-tls"}, setting{"tls.rpc", true, "-tls"},
 		setting{"tls.ca_file", files["ca"], "-tls"}, setting{"tls.cert_file", files["cert"], "-tls"},
 		setting{"tls.key_file", files["key"], "-tls"})
+	if c := l.config; net.ParseIP(c.BindAddr).IsLoopback() || c.Server.Encrypt != "" || c.Client.Encrypt != "" {
+		return nil
+	}
+	// Gossip needs a key beyond loopback. This one is secret, and the same at each start.
+	secret, err := os.ReadFile(files["key"])
+	if err != nil {
+		return err
+	}
+	key := sha256.Sum256(secret)
+	l.set(setting{"server.encrypt", base64.StdEncoding.EncodeToString(key[:]), "-tls"})
 	return nil
 }
 

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -13,11 +15,35 @@ import (
 )
 
 // Exposed reports whether other machines can connect to RPC or Serf.
-func (c *Config) Exposed() bool {
-	return slices.ContainsFunc([]string{c.RPC.Bind, c.Serf.Bind}, func(addr string) bool {
-		host, _, _ := net.SplitHostPort(addr)
-		return !net.ParseIP(host).IsLoopback()
-	})
+func (c *Config) Exposed() bool { return beyondLoopback(c.RPC.Bind) || beyondLoopback(c.Serf.Bind) }
+
+// ExposesAPI reports whether other machines can connect to HTTP.
+func (c *Config) ExposesAPI() bool { return c.Server.Enabled && beyondLoopback(c.HTTP.Bind) }
+
+func beyondLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return !net.ParseIP(host).IsLoopback()
+}
+
+// Unencrypted returns an error that names what other machines can reach without encryption, or nil.
+// An agent starts despite it only with Insecure.
+func (c *Config) Unencrypted() error {
+	var open []error
+	if c.Exposed() && !c.TLS.RPC && !c.TLS.Auto {
+		open = append(open, fmt.Errorf("RPC on %s and Serf on %s would let everyone control the cluster without TLS "+
+			"(want -join with a token of `kilonova join-token create`, -bootstrap-expect 1 for the first server of "+
+			"a new cluster, your own certificates with tls.rpc, a loopback address, or insecure = true)",
+			c.RPC.Bind, c.Serf.Bind))
+	}
+	if c.TLS.RPC && beyondLoopback(c.Serf.Bind) && c.Gossip.Key == nil {
+		open = append(open, fmt.Errorf("gossip on %s would accept messages from everyone (want a key of `kilonova "+
+			"operator gossip keygen` as encrypt on all agents, or insecure = true)", c.Serf.Bind))
+	}
+	if c.ExposesAPI() && !c.TLS.HTTP {
+		open = append(open, fmt.Errorf("HTTP on %s would carry passwords and tokens without TLS (want tls.http = "+
+			"true, a loopback address in addresses.http, or insecure = true)", c.HTTP.Bind))
+	}
+	return errors.Join(open...)
 }
 
 // Founds reports whether this server is about to start a new cluster alone. A development agent
@@ -62,7 +88,8 @@ func (r *resolver) joinToken() {
 func (r *resolver) autoTLS() {
 	c, t := r.config, &r.config.TLS
 	if !r.isSet("tls.auto") {
-		t.Auto = !t.RPC && (c.joinsByToken() || c.Founds() && c.Exposed() && !c.Insecure)
+		needsTLS := c.Exposed() || (c.ExposesAPI() && !r.isSet("tls.http"))
+		t.Auto = !t.RPC && (c.joinsByToken() || (c.Founds() && needsTLS && !c.Insecure))
 	}
 	if t.Auto && t.RPC {
 		r.errorf("tls.auto", "conflicts with tls.rpc, which uses your own certificates (want only one of them)")
@@ -77,7 +104,7 @@ func (r *resolver) autoTLS() {
 		t.VerifyHostID = t.Auto
 	}
 	if t.Auto && !r.isSet("tls.http") {
-		t.HTTP = !c.Dev
+		t.HTTP = !c.Dev || (c.ExposesAPI() && !c.Insecure)
 	}
 }
 

@@ -21,8 +21,8 @@ type TLS struct {
 	// Additional DNS names and IP addresses in this server's certificate with `auto`, for example a
 	// load balancer's.
 	Names []string `hcl:"names,optional"`
-	// Serve HTTPS.
-	HTTP bool `hcl:"http,optional" unset:"true with auto, except with -dev"`
+	// Serve HTTPS. Without it a server listens beyond loopback only with `insecure`.
+	HTTP bool `hcl:"http,optional" unset:"true with auto, except with -dev on loopback"`
 	// Mutual TLS between agents with your own certificates: both sides need one of the cluster's
 	// CA. It is the same on every agent.
 	RPC bool `hcl:"rpc,optional"`

@@ -15,7 +15,7 @@ const distinct = (all: string[]) => [...new Set(all)].sort();
 
 /** Returns the kinds for which a metric is above 0. */
 async function measured(cloud: Cloud, metric: string) {
-  const text = await (await fetch(`${cloud.url}/v1/metrics`)).text();
+  const text = await cloud.sh("admin", "kilonova api GET /v1/metrics");
   expect(text).toContain("kilonova_problems{");
   return distinct(text.match(new RegExp(`(?<=^${metric}{kind=")[a-z-]+(?=".*} [1-9])`, "gm")) ?? []);
 }

@@ -74,6 +74,9 @@ export interface IssueRequest {
   usage?: string;
   /** 0 is 365 */
   days?: number;
+  /** User is the name or id of the holder; "" is the caller. A client certificate is revoked when its holder loses
+   * access to the project. Only managers and administrators may name one. */
+  user?: string;
 }
 
 /** BundleCertificate is the answer to POST /v1/aws/certificate: the certificate that bundles of images are

@@ -82,6 +82,34 @@ func TestDiskIsTakenFromAnArchive(t *testing.T) {
 	}
 }
 
+func TestImageContradictsItself(t *testing.T) {
+	t.Parallel()
+	disk := packedFile{"1.raw.gz", pack(t, "gzip", rawDisk(1))}
+	sums := func(data []byte) packedFile {
+		return packedFile{"vm.mf", fmt.Appendf(nil, "SHA256(1.raw.gz)= %x\n", sha256.Sum256(data))}
+	}
+	for _, c := range []struct {
+		name  string
+		file  []byte
+		cause string
+	}{
+		{"vm.ova", tarOf(t, descriptorFile, disk, sums(disk.data)), ""},
+		{"vm.ova", tarOf(t, descriptorFile, disk, sums(nil)), "has the SHA-256"},
+		{"vm.ova", tarOf(t, descriptorFile, sums(nil), disk), "has the SHA-256"},
+		{"disk.raw.xz", make([]byte, 4096), "its name says xz"},
+		{"disk.qcow2.gz", pack(t, "gzip", make([]byte, 4096)), "its name says qcow2"},
+		{"disk.raw.gz", pack(t, "gzip", make([]byte, 4096)), ""},
+		{"disk.raw.gz", rawDisk(1), ""},
+	} {
+		_, _, err := readDisk(t, saved(t, c.name, c.file), c.file, "", "")
+		if c.cause == "" {
+			require.NoError(t, err, c.name)
+		} else {
+			require.ErrorContains(t, err, c.cause, c.name)
+		}
+	}
+}
+
 func TestArchiveIsRefused(t *testing.T) {
 	t.Parallel()
 	one, two := packedFile{"1.raw", rawDisk(1)}, packedFile{"2.img", rawDisk(1)}

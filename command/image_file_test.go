@@ -139,7 +139,7 @@ func TestDiskIsRefused(t *testing.T) {
 		"is an HTML page": []byte("\ufeff\r\n<!DOCTYPE html><title>Not Found</title>"),
 		"is text":         []byte(`{"error": "expired"}`), "is truncated: the disk has 1048576 bytes": rawDisk(2)} {
 		for _, file := range [][]byte{data, pack(t, "xz", data)} {
-			for _, source := range []string{saved(t, "disk.qcow2", file), "-"} {
+			for _, source := range []string{saved(t, "disk.img", file), "-"} {
 				_, _, err := readDisk(t, source, file, "", "")
 				require.ErrorContains(t, err, cause)
 				_, got, err := readDisk(t, source, file, "RAW", "")

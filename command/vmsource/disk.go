@@ -159,6 +159,9 @@ func (d *Disk) examineHeader(image *io.SectionReader) error {
 		if what, remedy := inspect.NoDisk(head); what != "" {
 			return fmt.Errorf("it is %s: %s", what, remedy)
 		}
+		if damage := inspect.Damage(head, image.Size()); damage != "" {
+			return fmt.Errorf("it %s: download or copy it again", damage)
+		}
 	}
 	const snapshotCount = 60 // the offset in the header of qcow2
 	if format == inspect.QCOW2 && len(head) >= snapshotCount+4 {

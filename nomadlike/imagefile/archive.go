@@ -155,6 +155,8 @@ func (d *Disk) extract(head []byte) ([]byte, error) {
 	case seekable:
 		preview = tarMembers(io.NewSectionReader(d.File, 0, d.Total))
 	}
+	var sums manifest
+	next = sums.watch(next)
 	m, err := next.nextDisk()
 	if err != nil {
 		return nil, d.readError(err)
@@ -162,7 +164,7 @@ func (d *Disk) extract(head []byte) ([]byte, error) {
 	if m == nil {
 		return nil, d.noDiskIn(kind)
 	}
-	d.member, d.data = m, m.data
+	d.member, d.data = m, sums.measure(m)
 	if d.MaxBytes > 0 { // a sparse member can be far larger than its archive
 		d.data = &bounded{disk: d, r: d.data}
 	}
@@ -173,7 +175,7 @@ func (d *Disk) extract(head []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	d.finish = func() error { return cmp.Or(d.checkLast(next), d.skipRest(kind, archive)) }
+	d.finish = func() error { return cmp.Or(d.checkLast(next), d.skipRest(kind, archive), sums.verify(m, d.Name)) }
 	if inspect.Compression(m.head) == "" {
 		return m.head, nil
 	}

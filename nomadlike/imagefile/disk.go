@@ -14,6 +14,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -230,6 +231,9 @@ func (d *Disk) identify(head []byte) error {
 		d.complete = inspect.LeastSize(head)
 		d.Least = max(d.Least, d.complete)
 	}
+	if damage := inspect.Misnamed(d.unpackedName(name), head); damage != "" && !inspect.IsBootFile(d.Format) {
+		return fmt.Errorf("%s %s: download or copy it again", d.Name, damage)
+	}
 	if d.isPlainFile() { // all of it can be checked before the upload
 		info, err := inspect.Inspect(d.File, d.Total)
 		if err != nil {
@@ -246,6 +250,14 @@ func (d *Disk) identify(head []byte) error {
 	}
 	d.Format = cmp.Or(d.Format, found)
 	return nil
+}
+
+// unpackedName returns the name of a file without the suffix of the compression that Open has removed.
+func (d *Disk) unpackedName(name string) string {
+	if len(d.packers) == 0 || slices.Contains([]string{inspect.Tar, inspect.Zip}, d.packers[len(d.packers)-1]) {
+		return name
+	}
+	return strings.TrimSuffix(name, path.Ext(name))
 }
 
 func (d *Disk) checkComplete(size int64) error {

@@ -112,7 +112,7 @@ func LeastSize(head []byte) int64 {
 	switch m, format := imageOf(head), Format(head); {
 	case format == ISO && len(head) >= HeadSize && head[0x8000] == 1: // a primary volume descriptor
 		return int64(littleEndian.Uint32(head[0x8050:])) * int64(littleEndian.Uint16(head[0x8080:]))
-	case format != Raw || len(head) < 2*sector || !hasBootSector(head):
+	case format != Raw || len(head) < 2*sector || !hasBootSector(head) || isKernel(head):
 		return 0
 	case m.has(sector, "EFI PART"): // the last sector has the backup of the header
 		return int64(min(littleEndian.Uint64(head[sector+32:]), 1<<53)+1) * sector

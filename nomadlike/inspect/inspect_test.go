@@ -344,7 +344,7 @@ func FuzzInspect(f *testing.F) {
 			t.Fatalf("%+v", info)
 		}
 		_, _ = Check(bytes.NewReader(data), int64(len(data)), "qcow2", "bare")
-		_, _ = CheckUpload(bytes.NewReader(data), int64(len(data)), "raw", "bare")
+		_, _ = CheckUpload(bytes.NewReader(data), int64(len(data)), "", "raw", "bare")
 		if size := LeastSize(data); size < 0 {
 			t.Fatal(size)
 		}

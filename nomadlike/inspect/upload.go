@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/bzip2"
 	"compress/gzip"
 	"fmt"
@@ -17,13 +18,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// CheckUpload is Check for data that is not stored yet. It also refuses a truncated ISO 9660 image, and
-// packed data that is called raw, because neither boots. Images that are stored already must pass only
-// Check.
-//
-// A raw disk that is shorter than its partition table passes: an instance's disk is larger, so one whose
-// last zeros were cut off works.
-func CheckUpload(r io.ReaderAt, size int64, diskFormat, containerFormat string) (int64, error) {
+// CheckUpload is Check for data that is not stored yet. It also refuses data with Damage, and packed
+// data that is called raw, because neither boots. fileName is that of the source, or "" if it is unknown.
+// Images that are stored already must pass only Check.
+func CheckUpload(r io.ReaderAt, size int64, fileName, diskFormat, containerFormat string) (int64, error) {
 	virtualSize, err := Check(r, size, diskFormat, containerFormat)
 	if err != nil || !isPlainContainer(containerFormat) || IsBootFile(diskFormat) {
 		return virtualSize, err
@@ -33,9 +31,10 @@ func CheckUpload(r io.ReaderAt, size int64, diskFormat, containerFormat string) 
 		return 0, fmt.Errorf("read the image: %w", err)
 	}
 	found := Format(head)
-	if least := LeastSize(head); found == ISO && size < least {
-		return 0, structs.Errorf(structs.KindInvalid, "The image data is truncated: it has %d bytes, but its file "+
-			"system needs %d. Download or copy it again.", size, least)
+	if found == ISO || isRawClaim(diskFormat) {
+		if damage := cmp.Or(Damage(head, size), Misnamed(fileName, head)); damage != "" {
+			return 0, structs.Errorf(structs.KindInvalid, "The image data %s. Download or copy it again.", damage)
+		}
 	}
 	if found != Raw || !isRawClaim(diskFormat) || !isPacked(head, io.NewSectionReader(r, 0, size)) {
 		return virtualSize, nil

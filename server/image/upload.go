@@ -273,7 +273,7 @@ func inspectFile(path string, size int64, i *images.Image) (int64, error) {
 		return 0, fmt.Errorf("inspect the upload: %w", err)
 	}
 	defer func() { _ = f.Close() }()
-	return inspect.CheckUpload(f, size, i.DiskFormat, i.ContainerFormat)
+	return inspect.CheckUpload(f, size, "", i.DiskFormat, i.ContainerFormat)
 }
 
 // activate writes the result of an upload. started is the image as it was when the upload began.

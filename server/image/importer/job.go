@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/url"
 	"os"
 	"slices"
 	"time"
@@ -182,7 +183,19 @@ func (j *job) check(r io.ReaderAt, size int64, i *images.Image) (int64, error) {
 	if j.task.Source != nil { // another region has accepted it already
 		return inspect.Check(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
 	}
-	return inspect.CheckUpload(r, size, cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
+	return inspect.CheckUpload(r, size, j.fileName(), cmp.Or(j.format, i.DiskFormat), i.ContainerFormat)
+}
+
+// fileName returns the name of the file whose bytes the task has staged, or "".
+func (j *job) fileName() string {
+	if j.task.Object != nil {
+		return j.task.Object.Key
+	}
+	u, err := url.Parse(j.task.URI)
+	if err != nil || u.Fragment != "" { // a fragment asks to unpack the file, which checks its name
+		return ""
+	}
+	return u.Path
 }
 
 // download stages the data from the task's URL and records its size and hashes in the image.

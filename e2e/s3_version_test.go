@@ -180,10 +180,15 @@ func TestAWSPublicLinksHideNoAPI(t *testing.T) {
 	w := newAWSTools(t, newStock(t, a, "kilonova-admin"))
 	key := s3KeyOf(t, w.run("/bin/cat", "exports"))
 	for _, name := range strings.Fields("site compute identity image network placement volume console") {
-		for _, path := range []string{name, name + "/v3"} {
-			require.NoError(t, key.send(t.Context(), http.MethodPut, a.url()+"/"+path, nil, 0, &bytes.Buffer{},
-				"X-Amz-Acl", "public-read"))
+		send := func(method, path string, headers ...string) {
+			url := a.url() + "/" + name + path
+			require.NoError(t, key.send(t.Context(), method, url, nil, 0, &bytes.Buffer{}, headers...))
 		}
+		send(http.MethodPut, "")
+		send(http.MethodDelete, "?ownershipControls")
+		send(http.MethodDelete, "?publicAccessBlock")
+		send(http.MethodPut, "?acl", "X-Amz-Acl", "public-read")
+		send(http.MethodPut, "/v3", "X-Amz-Acl", "public-read")
 		response, err := http.Get(a.url() + "/" + name + "/v3")
 		require.NoError(t, err)
 		require.NoError(t, response.Body.Close())

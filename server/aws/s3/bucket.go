@@ -8,8 +8,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -60,12 +58,12 @@ func (s *Service) Exists(ctx context.Context, name string) bool {
 	return b != nil
 }
 
-// NewBucket has the settings with which a bucket begins.
+// NewBucket has the settings with which a bucket begins. As in AWS, it also encrypts objects and blocks public access.
 type NewBucket struct {
 	Tags      []objects.Pair
 	Grants    []objects.Grant
-	Ownership objects.Ownership
-	AnyGrants bool // the request names no ACL, so it accepts that of an existing bucket
+	Ownership objects.Ownership // "" is objects.OwnerEnforced
+	AnyGrants bool              // the request names no ACL, so it accepts that of an existing bucket
 }
 
 // CreateBucket makes a bucket in the caller's project. It changes nothing if the project has one of that name,
@@ -79,9 +77,13 @@ func (s *Service) CreateBucket(ctx context.Context, c policy.Caller, name string
 		return err
 	}
 	b := objects.Bucket{Name: name, ID: nomadlike.NewUUID(), ProjectID: c.ProjectID, CreatedAt: s.now(), Tags: p.Tags,
-		Grants: without(p.Grants, c.ProjectID), Ownership: p.Ownership}
-	if b.Ownership == objects.ObjectWriter && !settings.Reached(r, fsm.FormatVersions) {
-		b.Ownership = "" // has the same effect
+		Grants: without(p.Grants, c.ProjectID), Ownership: cmp.Or(p.Ownership, objects.OwnerEnforced),
+		Encryption: &objects.Encryption{}}
+	b.PublicBlock = &objects.PublicBlock{RefuseGrants: true, IgnoreGrants: true, RefusePolicy: true, IgnorePolicy: true}
+	isPublic := slices.ContainsFunc(b.Grants, func(g objects.Grant) bool { return g.ProjectID == objects.Everyone })
+	if isPublic && b.Ownership != objects.OwnerEnforced { // checkSettings has the refusal for that ownership
+		return invalid("InvalidBucketAclWithBlockPublicAccessError", "A new bucket has BlockPublicAcls. Create it "+
+			"without a public ACL, and delete its public access block first.")
 	}
 	if err := cmp.Or(checkName(name), checkSettings(&b), checkGrants(r, &b, b.Grants, nil)); err != nil {
 		return err

@@ -281,7 +281,8 @@ func TestGrantsEndWithTheDomainOfTheOwner(t *testing.T) {
 	c := newCloud(t)
 	d := c.Make("domains", "domain", `{"name": "customer"}`)
 	owner := c.User("member", structs.ProjectID(c.Make("projects", "project", `{"name": "p", "domain_id": "`+d+`"}`)))
-	c.ok(owner, "PUT /site", "", "X-Amz-Acl", "public-read")
+	c.openBucket(owner, "site")
+	c.ok(owner, "PUT /site?acl", "", "X-Amz-Acl", "public-read")
 	c.ok(c.owner, "GET /site", "")
 	c.Want(http.StatusOK, http.MethodPatch, "/domains/"+d, c.AdminToken(), `{"domain": {"enabled": false}}`)
 	c.refused("AccessDenied", c.owner, "GET /site", "")
@@ -362,7 +363,7 @@ func TestUnsignedPathsHideNothingElse(t *testing.T) {
 		return []*httpapi.Service{{Prefix: "/image/v2"}}
 	}}}
 	for _, name := range []string{"image", "console", "services"} {
-		c.ok(c.owner, "PUT /"+name, "")
+		c.openBucket(c.owner, name)
 		require.False(t, api.Claims(c.request(anonymous, "GET /"+name+"/k", "")), name)
 	}
 	require.False(t, api.Claims(c.request(anonymous, "GET /missing/k", "")))
@@ -404,4 +405,23 @@ func TestOwnership(t *testing.T) {
 		"X-Amz-Acl", "public-read")
 	c.ok(c.owner, "PUT /new", "", ownershipHeader, "ObjectWriter")
 	require.Equal(t, "ObjectWriter", c.ok(c.owner, "GET /new?ownershipControls", "").first("ObjectOwnership"))
+}
+
+func TestNewBucketIsPrivateAndEncrypted(t *testing.T) {
+	c := newCloud(t)
+	public := []string{"X-Amz-Acl", "public-read"}
+	c.refused("InvalidBucketAclWithObjectOwnership", c.owner, "PUT /new", "", public...)
+	c.refused("InvalidBucketAclWithBlockPublicAccessError", c.owner, "PUT /new", "",
+		append(public, ownershipHeader, "ObjectWriter")...)
+	c.ok(c.owner, "PUT /new", "", "X-Amz-Acl", "private")
+	require.Equal(t, "BucketOwnerEnforced", c.ok(c.owner, "GET /new?ownershipControls", "").first("ObjectOwnership"))
+	require.Equal(t, aes256, c.ok(c.owner, "PUT /new/key", "data").Header.Get(encryptionHeader))
+	c.refused("AccessControlListNotSupported", c.owner, "PUT /new/key", "data", public...)
+	c.ok(c.owner, "DELETE /new?ownershipControls", "")
+	c.refused("AccessDenied", c.owner, "PUT /new/key", "data", public...)
+	c.ok(c.owner, "DELETE /new?publicAccessBlock", "")
+	c.ok(c.owner, "PUT /new/key", "data", public...)
+
+	c.ok(c.owner, "PUT /box", "") // an existing bucket keeps its settings
+	require.Empty(t, c.ok(c.owner, "PUT /box/key", "data", public...).Header.Get(encryptionHeader))
 }

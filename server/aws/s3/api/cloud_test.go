@@ -85,8 +85,17 @@ func startCloud(t *testing.T, options ...func(*objects.Limits)) *cloud {
 			}}}
 	t.Cleanup(c.client.CloseIdleConnections)
 	c.owner = c.User("member", "")
-	c.ok(c.owner, "PUT /box", "")
+	c.openBucket(c.owner, "box")
 	return c
+}
+
+// openBucket creates a bucket without the three settings of a new one, so that it takes grants and plain objects.
+func (c *cloud) openBucket(u awstest.User, name string) {
+	c.t.Helper()
+	c.ok(u, "PUT /"+name, "")
+	for _, setting := range []string{"ownershipControls", "publicAccessBlock", "encryption"} {
+		c.ok(u, "DELETE /"+name+"?"+setting, "")
+	}
 }
 
 // request returns "METHOD TARGET" with pairs of headers, as AWS's SDK signs it. A target is a path or a URL.

@@ -8,8 +8,7 @@ import (
 )
 
 func init() {
-	define("GetBucketEncryption", "GET /BUCKET?encryption", s3.RuleRead, getEncryption).
-		differs("New buckets have no default encryption.")
+	define("GetBucketEncryption", "GET /BUCKET?encryption", s3.RuleRead, getEncryption)
 	define("PutBucketEncryption", "PUT /BUCKET?encryption", s3.RuleManage, putEncryption).
 		differs("Only `AES256`. Keys of customers are refused, whatever `BlockedEncryptionTypes` says.")
 	define("DeleteBucketEncryption", "DELETE /BUCKET?encryption", s3.RuleManage, func(c *call) (any, error) {

@@ -37,7 +37,7 @@ var oddKeys = []string{"..", ".", "../../escape", "a/../b", "a//b", "/lead", "tr
 
 func TestKeysComeBackAsTheyWent(t *testing.T) {
 	c := newCloud(t)
-	c.ok(c.owner, "PUT /copies", "")
+	c.openBucket(c.owner, "copies")
 	for _, key := range oddKeys {
 		path := awssign.EscapePath(key)
 		c.ok(c.owner, "PUT /box/"+path, key)
@@ -467,10 +467,12 @@ func TestListsChangeNoKey(t *testing.T) {
 
 func TestRequestIsNotDoneInPart(t *testing.T) {
 	c := newCloud(t)
-	c.ok(c.owner, "PUT /open", "", "X-Amz-Acl", "public-read")
-	c.ok(c.owner, "PUT /open", "", "X-Amz-Acl", "public-read")
+	shared := []string{ownershipHeader, "ObjectWriter", "X-Amz-Grant-Read",
+		"id=" + string(c.User("member", "").Project)}
+	c.ok(c.owner, "PUT /open", "", shared...)
+	c.ok(c.owner, "PUT /open", "", shared...)
 	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /open", "", "X-Amz-Acl", "private")
-	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /box", "", "X-Amz-Acl", "public-read")
+	c.refused("BucketAlreadyOwnedByYou", c.owner, "PUT /box", "", shared...)
 
 	c.ok(c.owner, "PUT /box/k", "data")
 	c.refused("InvalidRequest", c.owner, "PUT /box/k", "", copySource, "/box/k", "Content-Type", "text/html")

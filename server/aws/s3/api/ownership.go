@@ -8,8 +8,7 @@ import (
 )
 
 func init() {
-	define("GetBucketOwnershipControls", "GET /BUCKET?ownershipControls", s3.RuleRead, getOwnership).
-		differs("New buckets have none, which works as `ObjectWriter`.")
+	define("GetBucketOwnershipControls", "GET /BUCKET?ownershipControls", s3.RuleRead, getOwnership)
 	define("PutBucketOwnershipControls", "PUT /BUCKET?ownershipControls", s3.RuleManage, putOwnership).
 		differs("With each value, the bucket's project has full control of all objects.")
 	define("DeleteBucketOwnershipControls", "DELETE /BUCKET?ownershipControls", s3.RuleManage, deleteOwnership)

@@ -36,7 +36,7 @@ func init() {
 		return http.StatusOK, set(c, &objects.PublicBlock{RefuseGrants: in.BlockPublicAcls,
 			IgnoreGrants: in.IgnorePublicAcls, RefusePolicy: in.BlockPublicPolicy,
 			IgnorePolicy: in.RestrictPublicBuckets})
-	}).differs("New buckets have no block.")
+	})
 	define("DeletePublicAccessBlock", "DELETE /BUCKET?publicAccessBlock", s3.RuleManage, func(c *call) (any, error) {
 		return http.StatusNoContent, set(c, nil)
 	})

@@ -192,8 +192,10 @@ func TestSDKBucketSettings(t *testing.T) {
 	c := newCloud(t)
 	client, b := c.sdk(false), new("settings")
 	tags := []types.Tag{{Key: new("a"), Value: new("b")}}
-	must(t, client.CreateBucket, &awss3.CreateBucketInput{Bucket: b, ACL: "public-read",
+	must(t, client.CreateBucket, &awss3.CreateBucketInput{Bucket: b, ObjectOwnership: "ObjectWriter",
 		CreateBucketConfiguration: &types.CreateBucketConfiguration{LocationConstraint: "eu-west-1", Tags: tags}})
+	must(t, client.DeletePublicAccessBlock, &awss3.DeletePublicAccessBlockInput{Bucket: b})
+	must(t, client.PutBucketAcl, &awss3.PutBucketAclInput{Bucket: b, ACL: "public-read"})
 	require.Equal(t, tags, must(t, client.GetBucketTagging, &awss3.GetBucketTaggingInput{Bucket: b}).TagSet)
 	require.Equal(t, "us-east-1", *must(t, client.HeadBucket, &awss3.HeadBucketInput{Bucket: b}).BucketRegion)
 	require.Empty(t, must(t, client.GetBucketLocation, &awss3.GetBucketLocationInput{Bucket: b}).LocationConstraint)

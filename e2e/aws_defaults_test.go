@@ -21,7 +21,7 @@ func newAWSDefaults(t *testing.T, file string) *awsTools {
 	w := newAWSTools(t, s)
 	w.useVariables()
 	w.write("disk", make([]byte, 1<<20))
-	s.run("image", "create", "--file", filepath.Join(w.dir, "disk"), "disk")
+	s.run("image", "create", "--public", "--property", "os_distro=debian", "--file", filepath.Join(w.dir, "disk"), "disk")
 	s.run("flavor", "create", "--disk", "1", "t3.micro")
 	data, err := os.ReadFile(filepath.Join("../examples/aws/defaults", file))
 	require.NoError(t, err)

@@ -34,6 +34,16 @@ func (j *job) snapshotFormat() string {
 	return "raw"
 }
 
+// stepAwaitSnapshots keeps a stopped guest off until the snapshots of its volumes are taken.
+func stepAwaitSnapshots(ctx context.Context, j *job) (instances.PowerState, error) {
+	for i := range j.work.Volumes {
+		if !j.r.cfg.Volumes.AwaitJobs(ctx, &j.work.Volumes[i]) {
+			return instances.PowerShutdown, ctx.Err()
+		}
+	}
+	return instances.PowerShutdown, nil
+}
+
 // stepSnapshot has the driver write the root disk to the snapshot file.
 func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := os.MkdirAll(j.r.cfg.Scratch, 0o700); err != nil {

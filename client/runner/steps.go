@@ -92,6 +92,8 @@ var stepFuncs = map[instances.StepName]stepFunc{
 	instances.StepSwap:   stepSwap,
 	instances.StepUnswap: stepUnswap,
 
+	instances.StepAwaitSnapshots: stepAwaitSnapshots,
+
 	instances.StepExport:           stepExport,
 	instances.StepImport:           stepImport,
 	instances.StepBoot:             stepBoot,

@@ -280,7 +280,7 @@ func (d *BlockDevice) replaces(listed *BlockDevice) bool {
 // snapshotVolumes makes an image of an instance that boots from a volume: a snapshot of each of its
 // volumes, and an image without data that lists them.
 func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd state.Reader,
-	ins *instances.Instance, img *images.Image) error {
+	ins *instances.Instance, op instances.Operation, img *images.Image) error {
 	if err := caller.Authorize(ruleSnapshotVolumes, owner(ins)); err != nil {
 		return err
 	}
@@ -288,7 +288,7 @@ func (s *Service) snapshotVolumes(ctx context.Context, caller policy.Caller, rd 
 		return invalid("An external Image service cannot keep an image of a volume-backed instance. Take snapshots " +
 			"of its volumes instead.")
 	}
-	req := &instances.VolumesSnapshotRequest{Action: newOperation(caller, ins, instances.OpSnapshot), Now: s.Time(),
+	req := &instances.VolumesSnapshotRequest{Action: op, Now: s.Time(),
 		ImageLimits: images.GetImageLimits(rd, img.ProjectID, s.ImageLimits)}
 	if root := volumes.RootDisk(rd, ins.ID); root != nil && root.External {
 		return s.snapshotExternal(ctx, caller, rd, req, img)

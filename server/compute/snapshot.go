@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -21,6 +22,8 @@ type SnapshotSpec struct {
 	Metadata map[string]string // properties of the image
 	// LimitMetadata applies the quota of metadata items, as Nova does up to microversion 2.38.
 	LimitMetadata bool
+	// Reboot makes Snapshot shut a running guest down while its disks are copied, so that they are consistent.
+	Reboot bool
 }
 
 // BackupSpec describes a backup.
@@ -46,10 +49,33 @@ func (s *Service) Snapshot(ctx context.Context, caller policy.Caller, id structs
 		return "", err
 	}
 	img, op := s.newImage(rd, ins, spec.Name, spec.Metadata), newOperation(caller, ins, instances.OpSnapshot)
+	if spec.Reboot && ins.VM == instances.VMActive {
+		if err := mayRebootForSnapshot(rd, caller, ins); err != nil {
+			return "", err
+		}
+		op.Args.Reboot = true
+	}
 	if ins.Flavor.RootOnVolume {
-		return img.ID, s.snapshotVolumes(ctx, caller, rd, ins, img)
+		return img.ID, s.snapshotVolumes(ctx, caller, rd, ins, op, img)
 	}
 	return img.ID, s.makeImage(ctx, caller, rd, ins, op, img)
+}
+
+func mayRebootForSnapshot(rd state.Reader, caller policy.Caller, ins *instances.Instance) error {
+	if err := caller.Authorize(RuleReboot, owner(ins)); err != nil {
+		return err
+	}
+	const refusal = "Instance %s cannot be rebooted for an image, because %s. Stop it first, or set NoReboot."
+	host, root := instances.GetHost(rd, ins.HostID), volumes.RootDisk(rd, ins.ID)
+	switch {
+	case ins.Locked && !caller.IsAdmin():
+		return conflict(refusal, ins.ID, "it is locked")
+	case root != nil && root.External:
+		return conflict(refusal, ins.ID, "its volumes are in an external Block Storage service")
+	case !settings.Reached(rd, fsm.FormatKeeping) || (host != nil && host.Format < fsm.FormatKeeping):
+		return conflict(refusal, ins.ID, "its host or a server is not upgraded yet")
+	}
+	return nil
 }
 
 // Backup is Snapshot that also deletes the oldest backups of the type, as the rotation says.

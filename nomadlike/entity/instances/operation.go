@@ -128,6 +128,8 @@ const (
 	StepSwap   StepName = "swap"   // host: the guest is on the target of a swap, with all data
 	StepUnswap StepName = "unswap" // host: the guest is on the old volume, with all data
 
+	StepAwaitSnapshots StepName = "await-snapshots" // host: the snapshots of the guest's volumes are taken
+
 	StepExport StepName = "export" // source: the disks of the stopped guest are files that another host can fetch
 	// destination: the files are fetched, and the guest is defined with the new flavor; or it gets
 	// the flavor where it is
@@ -231,6 +233,9 @@ type OperationArgs struct {
 	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
 	// Freeze makes a snapshot only freeze and thaw the guest, while the snapshots of its volumes are taken.
 	Freeze bool `codec:"frz,omitempty" since:"6"`
+	// Reboot makes a snapshot of an active instance shut the guest down, and start it when its disks are copied.
+	// With Freeze, that replaces the freeze.
+	Reboot bool `codec:"rbt,omitempty" since:"19"`
 	// PriorImage is what the instance gets back if its rebuild fails. The state sets it.
 	PriorImage *PriorImage `codec:"pimg,omitempty" since:"10"`
 	// Confirm makes a resize, which must be that of a stopped instance, confirm itself.

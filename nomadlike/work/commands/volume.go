@@ -134,9 +134,13 @@ var InstanceVolumesSnapshot = fsm.RegisterOnce(360, "instance-volumes-snapshot",
 		return fsm.None{}, err
 	}).Since(fsm.FormatVolumes)
 
-// needsFreeze reports whether the guest is to freeze its file systems for the snapshots of its volumes.
+// needsFreeze reports whether the guest is to freeze its file systems, or to stop, for the snapshots of its volumes.
 // It returns an error if the guest must, but cannot now.
 func needsFreeze(tx *state.Txn, ins *instances.Instance, r *instances.VolumesSnapshotRequest) (bool, error) {
+	if r.Action.Args.Reboot && ins.VM == instances.VMActive {
+		t := operation.Of(instances.OpSnapshot)
+		return true, cmp.Or(checkReady(tx, ins, t), notBusy(tx, ins, t))
+	}
 	external := len(r.Snapshots) == 0 // their snapshots were requested before
 	if ins.VM != instances.VMActive || !ins.MayQuiesce() || external || !settings.Reached(tx, fsm.FormatStores) {
 		return false, nil
@@ -154,12 +158,14 @@ func needsFreeze(tx *state.Txn, ins *instances.Instance, r *instances.VolumesSna
 }
 
 // settleSnapshots lets the snapshots that wait for an operation's freeze begin, when that has ended. If the
-// operation fails for a guest that must freeze, its image and the snapshots that still wait are removed.
+// operation fails for a guest that must freeze or stop, its image and the snapshots that still wait are removed.
 func settleSnapshots(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	failed := op.Status != instances.OpRunning && op.Status != instances.OpSucceeded
 	switch {
-	case !op.Args.Freeze, op.Status == instances.OpRunning && op.Step == instances.StepFreeze:
-	case failed && op.Error != instances.EndedByRestore && instances.GetInstance(tx, op.InstanceID).MustQuiesce():
+	case !op.Args.Freeze:
+	case op.Status == instances.OpRunning && (op.Step == instances.StepFreeze || op.Step == instances.StepStop):
+	case failed && op.Error != instances.EndedByRestore &&
+		(op.Args.Reboot || instances.GetInstance(tx, op.InstanceID).MustQuiesce()):
 		volumes.DropSnapshots(tx, op.InstanceID, now)
 		images.DropImage(tx, op.Args.NewImageID)
 	default:

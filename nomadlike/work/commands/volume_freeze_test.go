@@ -18,9 +18,15 @@ var freezeProperties = []string{"hw_qemu_guest_agent", "os_require_quiesce"}
 
 // snapshotVolumes asks for an image of an instance's volumes.
 func (w *storageWorld) snapshotVolumes(id structs.InstanceID) (structs.ImageID, error) {
+	return w.snapshotVolumesWith(id, instances.OperationArgs{})
+}
+
+func (w *storageWorld) snapshotVolumesWith(id structs.InstanceID, args instances.OperationArgs) (structs.ImageID,
+	error) {
 	r := &instances.VolumesSnapshotRequest{Now: w.now,
 		Action: instances.Operation{ID: structs.OperationID(w.id("op")), InstanceID: id, Kind: instances.OpSnapshot},
 		Image:  images.Image{ID: structs.ImageID(w.id("image")), ProjectID: "p", Status: images.ImageActive}}
+	r.Action.Args = args
 	r.Action.Args.NewImageID = r.Image.ID
 	for a := range volumes.InstanceDisks(w.state(), id) {
 		r.Snapshots = append(r.Snapshots, volumes.Snapshot{ID: structs.SnapshotID(w.id("snapshot")),
@@ -94,5 +100,32 @@ func TestSnapshotsWaitForTheFreeze(t *testing.T) {
 		require.Equal(t, c.kept, len(slices.Collect(volumes.Snapshots(w.state()))) == 1, "%+v", c)
 		img := images.GetImage(w.state(), image)
 		require.Equal(t, c.kept, img != nil && img.Status == images.ImageActive, "%+v", c)
+	}
+}
+
+func TestSnapshotsWaitForTheStop(t *testing.T) {
+	t.Parallel()
+	for _, failing := range []instances.StepName{"", instances.StepStop, instances.StepAwaitSnapshots} {
+		w, id, root := newFreezingWorld(t, "no agent", true)
+		image, err := w.snapshotVolumesWith(id, instances.OperationArgs{Reboot: true})
+		require.NoError(t, err)
+		var executed []instances.StepName
+		w.fail = func(_ *instances.Operation, step instances.StepName) *instances.Outcome {
+			executed = append(executed, step)
+			if step == instances.StepStop {
+				require.Nil(t, volumes.AssignmentOf(w.state(), w.volume(root).Engine, root).Job)
+			}
+			if step == failing {
+				return &instances.Outcome{Error: "it fails"}
+			}
+			return nil
+		}
+		w.rest()
+		w.checkAtRest()
+		require.Equal(t, instances.StepStop, executed[0])
+		require.Equal(t, instances.StepStart, executed[len(executed)-1], "the guest runs again after %q", failing)
+		require.Equal(t, instances.VMActive, instances.GetInstance(w.state(), id).VM)
+		img := images.GetImage(w.state(), image)
+		require.Equal(t, failing == "", img != nil && img.Status == images.ImageActive, failing)
 	}
 }

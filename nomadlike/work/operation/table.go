@@ -219,6 +219,8 @@ var undoSteps = map[instances.StepName]Step{
 		Backoff: 5 * time.Second},
 	instances.StepThaw: {Name: instances.StepThaw, On: OnHost, Deadline: 2 * time.Minute, Retries: 5,
 		Backoff: time.Second},
+	instances.StepStart: {Name: instances.StepStart, On: OnHost, Deadline: 2 * time.Minute, Retries: 5,
+		Backoff: 5 * time.Second},
 	instances.StepUnswap: {Name: instances.StepUnswap, On: OnHost, Deadline: time.Hour, Retries: 5,
 		Backoff: 5 * time.Second},
 	instances.StepHalt: {Name: instances.StepHalt, On: OnSource, Deadline: 2 * time.Minute, Retries: 5,

@@ -23,6 +23,15 @@ var (
 		Step{Name: instances.StepFreeze, On: OnHost, Undo: instances.StepThaw, Deadline: 2 * time.Minute,
 			Task: instances.TaskImageSnapshotPending},
 		Step{Name: instances.StepThaw, On: OnHost, Deadline: 2 * time.Minute, Retries: 5, Backoff: time.Second})
+
+	stopForSnapshot = Step{Name: instances.StepStop, On: OnHost, Undo: instances.StepStart, Deadline: time.Minute,
+		Graceful: true, Retries: 1, Backoff: time.Second, Task: instances.TaskImageSnapshotPending}
+	startAfterSnapshot = undoSteps[instances.StepStart]
+	// The guest runs again during the upload.
+	rebootingSnapshot = withOnly(instances.OpSnapshot, stopForSnapshot, tables[instances.OpSnapshot].Steps[0],
+		startAfterSnapshot, tables[instances.OpSnapshot].Steps[1])
+	rebootingVolumesSnapshot = withOnly(instances.OpSnapshot, stopForSnapshot,
+		Step{Name: instances.StepAwaitSnapshots, On: OnHost, Deadline: 20 * time.Minute}, startAfterSnapshot)
 )
 
 // withStep returns a copy of a kind's table with a step inserted at the index.
@@ -54,6 +63,10 @@ func tableOf(op *instances.Operation) *Table {
 		return verifiedRevert
 	case op.Args.RootOnVolume && op.Kind == shelveWithoutImage.Kind:
 		return shelveWithoutImage
+	case op.Args.Reboot && op.Args.Freeze:
+		return rebootingVolumesSnapshot
+	case op.Args.Reboot && op.Args.PriorVM == instances.VMActive:
+		return rebootingSnapshot
 	case op.Args.Freeze && op.Kind == frozenSnapshot.Kind:
 		return frozenSnapshot
 	}

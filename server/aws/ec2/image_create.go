@@ -70,7 +70,7 @@ func createImage(c *call, in *createImageInput) ([]string, error) {
 	if err := cmp.Or(in.check(), err); err != nil {
 		return nil, err
 	}
-	id, err := c.Compute.Snapshot(c.ctx, c.caller, ins.ID, compute.SnapshotSpec{Name: in.Name,
+	id, err := c.Compute.Snapshot(c.ctx, c.caller, ins.ID, compute.SnapshotSpec{Name: in.Name, Reboot: !in.NoReboot,
 		Metadata: map[string]string{"description": in.Description}})
 	if err != nil {
 		return nil, err
@@ -211,8 +211,8 @@ func copyImage(c *call, in *copyImageInput) ([]string, error) {
 func init() {
 	create("CreateImage", compute.RuleCreateImage, createImage, showImageID).
 		on(structs.KindConflict, "IncorrectInstanceState").
-		differs("The instance is never rebooted. Stop it first, or give it a guest agent, for consistent file " +
-			"systems. Only the project can use an image that has snapshots.")
+		differs("With `NoReboot`, the file systems are consistent only if the instance has a guest agent. Only the " +
+			"project can use an image that has snapshots.")
 	create("RegisterImage", ruleWrite, registerImage, showImageID).on(structs.KindTooLarge, "ResourceLimitExceeded").
 		differs("`ImageLocation` takes the bundle of a whole disk, not of a kernel or a ramdisk.")
 	create("CopyImage", ruleWrite, copyImage, showImageID).on(structs.KindTooLarge, "ResourceLimitExceeded").

@@ -18,6 +18,18 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
 
+func TestCreateImageReboots(t *testing.T) {
+	c := newMachines(t)
+	for noReboot, reboots := range map[string]bool{"false": true, "true": false} {
+		id := c.running()
+		c.ok(c.member, "CreateImage", "InstanceId", id, "Name", noReboot, "NoReboot", noReboot)
+		op := instances.GetOperation(c.Core.Stale(), c.stored(id).OperationID)
+		require.Equal(t, reboots, op != nil && op.Step == instances.StepStop)
+		c.work()
+		require.Equal(t, instances.VMActive, c.stored(id).VM)
+	}
+}
+
 func TestImagesOfInstances(t *testing.T) {
 	c := newMachines(t)
 	id := c.running("BlockDeviceMapping.1.DeviceName", "/dev/sdf", "BlockDeviceMapping.1.Ebs.VolumeSize", "3")

@@ -61,12 +61,20 @@ func namedImage(c *call, name string) *images.Image {
 			public = img
 		case img.Name == name:
 			shared = img
-		case isDefault && img.Properties["os_type"] != "windows" && ec2s.Architecture(img.Properties) == architecture:
+		case isDefault && isDistribution(img) && ec2s.Architecture(img.Properties) == architecture:
 			// The oldest, because Terraform replaces an instance when the value changes.
 			substitute = cmp.Or(substitute, img)
 		}
 	}
 	return cmp.Or(own, public, shared, substitute)
+}
+
+// isDistribution reports whether an operator offers the image to all as a system other than Windows. An image of an
+// instance inherits os_distro, and has that instance's data.
+func isDistribution(img *images.Image) bool {
+	p := img.Properties
+	isWindows := p["os_type"] == "windows" || p["os_distro"] == "windows"
+	return img.Visibility == "public" && p["os_distro"] != "" && !isWindows && p["instance_uuid"] == ""
 }
 
 type parameterView struct {
@@ -80,8 +88,11 @@ func viewParameter(c *call, name string, img *images.Image) parameterView {
 }
 
 func noParameter(code, name string) error {
-	return refuse(code, "The parameter %q does not exist: no available image has the name %q.", name,
-		strings.TrimPrefix(name, amazonLinux))
+	const missing = "The parameter %q does not exist: no available image has the name %q"
+	if short, isDefault := strings.CutPrefix(name, amazonLinux); isDefault {
+		return refuse(code, missing+", and no public image of that architecture has os_distro.", name, short)
+	}
+	return refuse(code, missing+".", name, name)
 }
 
 func getParameter(c *call, params url.Values) (any, error) {

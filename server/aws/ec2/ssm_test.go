@@ -30,7 +30,22 @@ func TestParametersNameImages(t *testing.T) {
 	put("newer", "public", c.admin.Project)
 	put(name, "private", c.admin.Project)
 	put(name, "community", c.admin.Project)
-	require.Contains(t, get(amazonLinux+name), c.ami)
+	debian := func(visibility string, more ...string) string {
+		return c.putImage(func(img *images.Image) {
+			img.Name, img.Visibility = "debian", visibility
+			img.ProjectID = c.member.Project
+			img.Properties = map[string]string{"os_distro": "debian"}
+			for _, property := range more {
+				img.Properties[property] = "set"
+			}
+		})
+	}
+	debian("private")
+	debian("public", "instance_uuid")
+	require.Contains(t, get(amazonLinux+name), "ParameterNotFound")
+	oldest := debian("public")
+	debian("public")
+	require.Contains(t, get(amazonLinux+name), oldest)
 	require.Contains(t, get(amazonLinux+"al2023-ami-kernel-default-arm64"), "ParameterNotFound")
 	require.Contains(t, get(name), "ParameterNotFound")
 	public := put(name, "public", c.admin.Project)

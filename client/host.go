@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -501,6 +502,10 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 	if h.cfg.Registered != nil {
 		defer h.cfg.Registered()
 	}
+	var unconfirmed error
+	if host.BareMetal() {
+		unconfirmed = h.confirmInstances(ctx, resp.Launched)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.epoch != resp.Host.Epoch {
@@ -519,6 +524,21 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		wake(h.kick)
 	}
 	wake(h.compare)
+	h.register = h.register || unconfirmed != nil // the retry registers again, for a current list
+	return unconfirmed
+}
+
+// confirmInstances tells a driver that wants to know which instances the servers have on this host.
+func (h *Host) confirmInstances(ctx context.Context, ids []string) error {
+	confirmer, ok := h.driver.(driver.InstanceConfirmer)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the registration waits for it
+	defer cancel()
+	if err := confirmer.ConfirmInstances(ctx, ids); err != nil && !errors.Is(err, driver.ErrNotSupported) {
+		return fmt.Errorf("cannot confirm the host's instances to the driver: %w", err)
+	}
 	return nil
 }
 

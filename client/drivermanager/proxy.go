@@ -196,6 +196,11 @@ func (d *Driver) SetVolumePath(ctx context.Context, req *driver.VolumePathReques
 	return d.act(ctx, func(c *driver.Client) error { return c.SetVolumePath(ctx, req) })
 }
 
+// ConfirmInstances implements driver.InstanceConfirmer.
+func (d *Driver) ConfirmInstances(ctx context.Context, instanceIDs []string) error {
+	return d.act(ctx, func(c *driver.Client) error { return c.ConfirmInstances(ctx, instanceIDs) })
+}
+
 // Snapshot implements driver.Driver.
 func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) error {
 	return d.act(ctx, func(c *driver.Client) error { return c.Snapshot(ctx, req) })

@@ -42,6 +42,8 @@ type Driver struct {
 	events fanout.Hub[driver.Event]
 	wake   chan struct{} // ends the pause of run
 	locks  fencing.Locks // see lock
+	// confirmed is closed by the first ConfirmInstances. Until then the record may be an old copy.
+	confirmed chan struct{}
 
 	// Tests replace these.
 	pause     time.Duration // see bmc.pause
@@ -66,7 +68,7 @@ type Driver struct {
 // NewDriver returns the driver of one host, for driver.ServeConfig.
 func (s *Server) NewDriver(logger hclog.Logger) driver.Driver {
 	return &Driver{server: s, logger: logger, wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		pause: time.Second, transport: newTransport}
+		confirmed: make(chan struct{}), pause: time.Second, transport: newTransport}
 }
 
 // Configure implements driver.Driver. It also has the inventory read again, and repeats a wipe that
@@ -140,7 +142,8 @@ func (d *Driver) Close() error {
 // Capabilities implements driver.Driver.
 func (d *Driver) Capabilities(context.Context) (*driver.Capabilities, error) {
 	return &driver.Capabilities{Name: Name, Version: "1.0.0", ImageFormats: []string{"raw"},
-		Methods: []string{"Rebuild"}, InterfaceKinds: []driver.InterfaceKind{driver.InterfaceSwitchPort}}, nil
+		Methods:        []string{"Rebuild", driver.MethodConfirmInstances},
+		InterfaceKinds: []driver.InterfaceKind{driver.InterfaceSwitchPort}}, nil
 }
 
 // Fingerprint implements driver.Driver. The first value waits for the first answer of the BMC.

@@ -151,6 +151,7 @@ func TestMachineHasOneHost(t *testing.T) {
 	t.Cleanup(twin.stop)
 	twin.allowWipe(l.dir, "m2")
 	require.NoError(t, twin.configure())
+	require.NoError(t, twin.d.ConfirmInstances(t.Context(), nil))
 	twin.requireKept("")
 	twin.await("machine of the host m1")
 }

@@ -89,6 +89,8 @@ func (d *Driver) poll(ctx context.Context, refusals *int) error {
 func (d *Driver) step(b *bmc, refusals *int) (err error) {
 	r, _ := d.current()
 	switch {
+	case !d.isConfirmed():
+		return nil
 	case r.Stage == stageUnknown:
 		return d.enroll(b)
 	case r.Stage == stageActive:

@@ -20,6 +20,11 @@ func notHere(instanceID string) error {
 
 // with runs f under the lock, unless the call is of an old generation. f gets the present record.
 func (d *Driver) with(ctx context.Context, ref *driver.InstanceRef, f func(record) error) error {
+	select {
+	case <-d.confirmed:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	unlock, err := d.lock(ctx)
 	if err != nil {
 		return err

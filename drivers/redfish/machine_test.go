@@ -208,8 +208,13 @@ func (l *lab) newDriver(logger hclog.Logger) *Driver {
 	return d
 }
 
-// start starts a driver, in place of an earlier one.
-func (l *lab) start() *lab {
+// start starts a driver, in place of an earlier one. The servers have the instances on its host.
+func (l *lab) start(instanceIDs ...string) *lab {
+	require.NoError(l.t, l.startUnconfirmed().d.ConfirmInstances(l.t.Context(), instanceIDs))
+	return l
+}
+
+func (l *lab) startUnconfirmed() *lab {
 	l.stop()
 	l.d = l.newDriver(hclog.New(&hclog.LoggerOptions{Output: &l.log, Level: hclog.Trace}))
 	l.t.Cleanup(l.stop)

@@ -271,8 +271,24 @@ func (s *Server) hostRegister(ctx context.Context,
 	if !ok {
 		return nil, structs.Errorf(structs.KindUnavailable, "the lease ended during the registration: try again")
 	}
+	st := s.store.Snapshot()
 	return &instances.HostRegisterResponse{Host: h, LeaseTTLMS: s.cfg.LeaseTTL.Milliseconds(), BeatMS: s.beatMS(),
-		Stop: stopList(s.store.Snapshot(), h.ID, h.Epoch)}, nil
+		Stop: stopList(st, h.ID, h.Epoch), Launched: launchedOn(st, h)}, nil
+}
+
+// launchedOn returns HostRegisterResponse.Launched.
+func launchedOn(r state.Reader, h *instances.Host) (ids []string) {
+	if !h.BareMetal() {
+		return nil
+	}
+	for ins := range instances.LiveInstancesOnHost(r, h.ID) {
+		op := instances.GetOperation(r, ins.OperationID)
+		arriving := op != nil && operation.Places(op.Kind) // it may have run only on another host
+		if !ins.LaunchedAt.IsZero() && !arriving {
+			ids = append(ids, string(ins.ID))
+		}
+	}
+	return ids
 }
 
 // beatMS is how often clients are to renew their leases.

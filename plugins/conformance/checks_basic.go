@@ -39,8 +39,8 @@ func checkCapabilities(s *session) {
 	require.NotEmpty(s, caps.ImageFormats, "at least one image format")
 	optional := driver.OptionalMethods()
 	require.Subset(s, append(driver.OptionalMethods(), driver.MethodUpdateInterface, driver.MethodResetLinks,
-		driver.MethodProbeGuestAgent, driver.MethodOpenDisks, driver.MethodSetVolumePath, driver.MethodReadCounters),
-		caps.Methods, "Methods has names of optional methods only")
+		driver.MethodProbeGuestAgent, driver.MethodOpenDisks, driver.MethodSetVolumePath, driver.MethodReadCounters,
+		driver.MethodConfirmInstances), caps.Methods, "Methods has names of optional methods only")
 	again, err := s.d.Capabilities(s.call())
 	require.NoError(s, err)
 	require.Equal(s, caps, again)

@@ -107,7 +107,7 @@ func checkMissing(s *session) {
 func namesGuest(method string) bool {
 	switch method {
 	case "VolumeConnector", "VolumeUsage", "HostStats", "BackingFiles", "HostPower", "HostMaintenance", "SetLease",
-		driver.MethodReadCounters:
+		driver.MethodReadCounters, driver.MethodConfirmInstances:
 		return false
 	}
 	return true

@@ -68,6 +68,7 @@ func newSessionFor(t tester, tb testing.TB, h *Harness) *session {
 	s.start()
 	t.Cleanup(s.end)
 	require.NoError(s, s.d.Configure(s.ctx, s.config(h.Config)), "Configure with the harness's configuration")
+	s.confirm()
 	return s
 }
 
@@ -123,6 +124,14 @@ func (s *session) restart() {
 	require.NoError(s, s.stop())
 	s.start()
 	require.NoError(s, s.d.Configure(s.ctx, s.config(s.h.Config)), "Configure after a restart")
+	s.confirm()
+}
+
+// confirm does what the agent does when the host has registered.
+func (s *session) confirm() {
+	if s.has(driver.MethodConfirmInstances) {
+		require.NoError(s, s.d.ConfirmInstances(s.ctx, nil))
+	}
 }
 
 // end removes what the part made. It runs after the test's own context has ended.

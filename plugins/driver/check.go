@@ -57,6 +57,9 @@ func (c *Capabilities) checkMethods(d Driver) error {
 	if _, ok := d.(CounterReader); ok {
 		known = append(known, MethodReadCounters)
 	}
+	if _, ok := d.(InstanceConfirmer); ok {
+		known = append(known, MethodConfirmInstances)
+	}
 	if _, ok := d.(DiskOpener); ok {
 		known = append(known, MethodOpenDisks)
 	}

@@ -13,13 +13,14 @@ import (
 const hostKey = "kilonova-host"
 
 var (
-	_ Driver           = (*Client)(nil)
-	_ InterfaceUpdater = (*Client)(nil)
-	_ LinkResetter     = (*Client)(nil)
-	_ GuestAgentProber = (*Client)(nil)
-	_ CounterReader    = (*Client)(nil)
-	_ VolumeBorrower   = (*Client)(nil)
-	_ DiskOpener       = (*Client)(nil)
+	_ Driver            = (*Client)(nil)
+	_ InterfaceUpdater  = (*Client)(nil)
+	_ LinkResetter      = (*Client)(nil)
+	_ GuestAgentProber  = (*Client)(nil)
+	_ CounterReader     = (*Client)(nil)
+	_ VolumeBorrower    = (*Client)(nil)
+	_ DiskOpener        = (*Client)(nil)
+	_ InstanceConfirmer = (*Client)(nil)
 
 	empty = &driverpb.Empty{}
 )

@@ -17,6 +17,9 @@ const MethodProbeGuestAgent = "ProbeGuestAgent"
 // MethodReadCounters is the name that a CounterReader adds to Capabilities.Methods.
 const MethodReadCounters = "ReadCounters"
 
+// MethodConfirmInstances is the name that an InstanceConfirmer adds to Capabilities.Methods.
+const MethodConfirmInstances = "ConfirmInstances"
+
 // MethodOpenDisks is the name that a DiskOpener adds to Capabilities.Methods.
 const MethodOpenDisks = "OpenDisks"
 

@@ -139,6 +139,24 @@ func TestReadCounters(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotSupported)
 }
 
+type confirmer struct {
+	Driver
+	got chan []string
+}
+
+func (c confirmer) ConfirmInstances(_ context.Context, ids []string) error {
+	c.got <- ids
+	return nil
+}
+
+func TestConfirmInstances(t *testing.T) {
+	t.Parallel()
+	d := confirmer{&echo{}, make(chan []string, 1)}
+	require.NoError(t, connect(t, d).ConfirmInstances(t.Context(), []string{"a", "b"}))
+	require.Equal(t, []string{"a", "b"}, <-d.got)
+	require.ErrorIs(t, connect(t, &echo{}).ConfirmInstances(t.Context(), nil), ErrNotSupported)
+}
+
 func TestResetLinks(t *testing.T) {
 	t.Parallel()
 	reset := func(d Driver) error {

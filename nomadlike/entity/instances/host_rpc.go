@@ -16,6 +16,8 @@ type HostRegisterResponse struct {
 	LeaseTTLMS int64     `codec:"ttl"`
 	BeatMS     int64     `codec:"beat"`           // how often to renew the lease
 	Stop       *StopList `codec:"stop,omitempty"` // nil before fsm.FormatTrust
+	// Launched has the instances that have run on a bare-metal host, and still have it.
+	Launched []string `codec:"run,omitempty"`
 }
 
 // HostHeartbeatRequest renews leases. One agent may speak for many simulated hosts.

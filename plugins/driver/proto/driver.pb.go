@@ -5813,6 +5813,50 @@ func (x *VolumeUsageEntry) GetWriteRequests() int64 {
 	return 0
 }
 
+type InstanceIDs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	InstanceIds   []string               `protobuf:"bytes,1,rep,name=instance_ids,json=instanceIds,proto3" json:"instance_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InstanceIDs) Reset() {
+	*x = InstanceIDs{}
+	mi := &file_proto_driver_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InstanceIDs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InstanceIDs) ProtoMessage() {}
+
+func (x *InstanceIDs) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_driver_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InstanceIDs.ProtoReflect.Descriptor instead.
+func (*InstanceIDs) Descriptor() ([]byte, []int) {
+	return file_proto_driver_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *InstanceIDs) GetInstanceIds() []string {
+	if x != nil {
+		return x.InstanceIds
+	}
+	return nil
+}
+
 type FilePaths struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Paths         []string               `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
@@ -5822,7 +5866,7 @@ type FilePaths struct {
 
 func (x *FilePaths) Reset() {
 	*x = FilePaths{}
-	mi := &file_proto_driver_proto_msgTypes[77]
+	mi := &file_proto_driver_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5834,7 +5878,7 @@ func (x *FilePaths) String() string {
 func (*FilePaths) ProtoMessage() {}
 
 func (x *FilePaths) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[77]
+	mi := &file_proto_driver_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5847,7 +5891,7 @@ func (x *FilePaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilePaths.ProtoReflect.Descriptor instead.
 func (*FilePaths) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{77}
+	return file_proto_driver_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FilePaths) GetPaths() []string {
@@ -5871,7 +5915,7 @@ type HostStatsResponse struct {
 
 func (x *HostStatsResponse) Reset() {
 	*x = HostStatsResponse{}
-	mi := &file_proto_driver_proto_msgTypes[78]
+	mi := &file_proto_driver_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +5927,7 @@ func (x *HostStatsResponse) String() string {
 func (*HostStatsResponse) ProtoMessage() {}
 
 func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[78]
+	mi := &file_proto_driver_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +5940,7 @@ func (x *HostStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatsResponse.ProtoReflect.Descriptor instead.
 func (*HostStatsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{78}
+	return file_proto_driver_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *HostStatsResponse) GetKernelNanoseconds() int64 {
@@ -5951,7 +5995,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_driver_proto_msgTypes[79]
+	mi := &file_proto_driver_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6007,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[79]
+	mi := &file_proto_driver_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6020,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{79}
+	return file_proto_driver_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseRequest) GetRemaining() int64 {
@@ -6002,7 +6046,7 @@ type HostPowerRequest struct {
 
 func (x *HostPowerRequest) Reset() {
 	*x = HostPowerRequest{}
-	mi := &file_proto_driver_proto_msgTypes[80]
+	mi := &file_proto_driver_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6058,7 @@ func (x *HostPowerRequest) String() string {
 func (*HostPowerRequest) ProtoMessage() {}
 
 func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[80]
+	mi := &file_proto_driver_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6071,7 @@ func (x *HostPowerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPowerRequest.ProtoReflect.Descriptor instead.
 func (*HostPowerRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{80}
+	return file_proto_driver_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *HostPowerRequest) GetAction() string {
@@ -6046,7 +6090,7 @@ type HostMaintenanceRequest struct {
 
 func (x *HostMaintenanceRequest) Reset() {
 	*x = HostMaintenanceRequest{}
-	mi := &file_proto_driver_proto_msgTypes[81]
+	mi := &file_proto_driver_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6058,7 +6102,7 @@ func (x *HostMaintenanceRequest) String() string {
 func (*HostMaintenanceRequest) ProtoMessage() {}
 
 func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[81]
+	mi := &file_proto_driver_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6071,7 +6115,7 @@ func (x *HostMaintenanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostMaintenanceRequest.ProtoReflect.Descriptor instead.
 func (*HostMaintenanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{81}
+	return file_proto_driver_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *HostMaintenanceRequest) GetOn() bool {
@@ -6094,7 +6138,7 @@ type OpenDisksStep struct {
 
 func (x *OpenDisksStep) Reset() {
 	*x = OpenDisksStep{}
-	mi := &file_proto_driver_proto_msgTypes[82]
+	mi := &file_proto_driver_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6106,7 +6150,7 @@ func (x *OpenDisksStep) String() string {
 func (*OpenDisksStep) ProtoMessage() {}
 
 func (x *OpenDisksStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[82]
+	mi := &file_proto_driver_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6119,7 +6163,7 @@ func (x *OpenDisksStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenDisksStep.ProtoReflect.Descriptor instead.
 func (*OpenDisksStep) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{82}
+	return file_proto_driver_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OpenDisksStep) GetRequest() *OpenDisksRequest {
@@ -6149,7 +6193,7 @@ type OpenDisksRequest struct {
 
 func (x *OpenDisksRequest) Reset() {
 	*x = OpenDisksRequest{}
-	mi := &file_proto_driver_proto_msgTypes[83]
+	mi := &file_proto_driver_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6161,7 +6205,7 @@ func (x *OpenDisksRequest) String() string {
 func (*OpenDisksRequest) ProtoMessage() {}
 
 func (x *OpenDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[83]
+	mi := &file_proto_driver_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6174,7 +6218,7 @@ func (x *OpenDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenDisksRequest.ProtoReflect.Descriptor instead.
 func (*OpenDisksRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{83}
+	return file_proto_driver_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OpenDisksRequest) GetSpec() *InstanceSpec {
@@ -6224,7 +6268,7 @@ type OpenedDisks struct {
 
 func (x *OpenedDisks) Reset() {
 	*x = OpenedDisks{}
-	mi := &file_proto_driver_proto_msgTypes[84]
+	mi := &file_proto_driver_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6236,7 +6280,7 @@ func (x *OpenedDisks) String() string {
 func (*OpenedDisks) ProtoMessage() {}
 
 func (x *OpenedDisks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[84]
+	mi := &file_proto_driver_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6249,7 +6293,7 @@ func (x *OpenedDisks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenedDisks.ProtoReflect.Descriptor instead.
 func (*OpenedDisks) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{84}
+	return file_proto_driver_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OpenedDisks) GetDisks() []*OpenedDisk {
@@ -6292,7 +6336,7 @@ type OpenedDisk struct {
 
 func (x *OpenedDisk) Reset() {
 	*x = OpenedDisk{}
-	mi := &file_proto_driver_proto_msgTypes[85]
+	mi := &file_proto_driver_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6304,7 +6348,7 @@ func (x *OpenedDisk) String() string {
 func (*OpenedDisk) ProtoMessage() {}
 
 func (x *OpenedDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[85]
+	mi := &file_proto_driver_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6317,7 +6361,7 @@ func (x *OpenedDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenedDisk.ProtoReflect.Descriptor instead.
 func (*OpenedDisk) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{85}
+	return file_proto_driver_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *OpenedDisk) GetName() string {
@@ -6358,7 +6402,7 @@ type Firmware struct {
 
 func (x *Firmware) Reset() {
 	*x = Firmware{}
-	mi := &file_proto_driver_proto_msgTypes[86]
+	mi := &file_proto_driver_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6370,7 +6414,7 @@ func (x *Firmware) String() string {
 func (*Firmware) ProtoMessage() {}
 
 func (x *Firmware) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[86]
+	mi := &file_proto_driver_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6383,7 +6427,7 @@ func (x *Firmware) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firmware.ProtoReflect.Descriptor instead.
 func (*Firmware) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{86}
+	return file_proto_driver_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Firmware) GetUefiVariables() []byte {
@@ -6413,7 +6457,7 @@ type VolumePathRequest struct {
 
 func (x *VolumePathRequest) Reset() {
 	*x = VolumePathRequest{}
-	mi := &file_proto_driver_proto_msgTypes[87]
+	mi := &file_proto_driver_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6425,7 +6469,7 @@ func (x *VolumePathRequest) String() string {
 func (*VolumePathRequest) ProtoMessage() {}
 
 func (x *VolumePathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[87]
+	mi := &file_proto_driver_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6438,7 +6482,7 @@ func (x *VolumePathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumePathRequest.ProtoReflect.Descriptor instead.
 func (*VolumePathRequest) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{87}
+	return file_proto_driver_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *VolumePathRequest) GetInstanceId() string {
@@ -6486,7 +6530,7 @@ type VolumeLayer struct {
 
 func (x *VolumeLayer) Reset() {
 	*x = VolumeLayer{}
-	mi := &file_proto_driver_proto_msgTypes[88]
+	mi := &file_proto_driver_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6542,7 @@ func (x *VolumeLayer) String() string {
 func (*VolumeLayer) ProtoMessage() {}
 
 func (x *VolumeLayer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[88]
+	mi := &file_proto_driver_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6555,7 @@ func (x *VolumeLayer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeLayer.ProtoReflect.Descriptor instead.
 func (*VolumeLayer) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{88}
+	return file_proto_driver_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *VolumeLayer) GetPath() string {
@@ -6537,7 +6581,7 @@ type Counters struct {
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_driver_proto_msgTypes[89]
+	mi := &file_proto_driver_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6549,7 +6593,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[89]
+	mi := &file_proto_driver_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6562,7 +6606,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{89}
+	return file_proto_driver_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Counters) GetGuests() []*GuestCounters {
@@ -6587,7 +6631,7 @@ type GuestCounters struct {
 
 func (x *GuestCounters) Reset() {
 	*x = GuestCounters{}
-	mi := &file_proto_driver_proto_msgTypes[90]
+	mi := &file_proto_driver_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6599,7 +6643,7 @@ func (x *GuestCounters) String() string {
 func (*GuestCounters) ProtoMessage() {}
 
 func (x *GuestCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[90]
+	mi := &file_proto_driver_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6612,7 +6656,7 @@ func (x *GuestCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestCounters.ProtoReflect.Descriptor instead.
 func (*GuestCounters) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{90}
+	return file_proto_driver_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GuestCounters) GetInstanceId() string {
@@ -6677,7 +6721,7 @@ type DeviceCounters struct {
 
 func (x *DeviceCounters) Reset() {
 	*x = DeviceCounters{}
-	mi := &file_proto_driver_proto_msgTypes[91]
+	mi := &file_proto_driver_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6689,7 +6733,7 @@ func (x *DeviceCounters) String() string {
 func (*DeviceCounters) ProtoMessage() {}
 
 func (x *DeviceCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_driver_proto_msgTypes[91]
+	mi := &file_proto_driver_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6702,7 +6746,7 @@ func (x *DeviceCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceCounters.ProtoReflect.Descriptor instead.
 func (*DeviceCounters) Descriptor() ([]byte, []int) {
-	return file_proto_driver_proto_rawDescGZIP(), []int{91}
+	return file_proto_driver_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DeviceCounters) GetDevice() string {
@@ -7279,7 +7323,9 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\rread_requests\x18\x04 \x01(\x03R\freadRequests\x12\x1f\n" +
 	"\vwrite_bytes\x18\x05 \x01(\x03R\n" +
 	"writeBytes\x12%\n" +
-	"\x0ewrite_requests\x18\x06 \x01(\x03R\rwriteRequests\"!\n" +
+	"\x0ewrite_requests\x18\x06 \x01(\x03R\rwriteRequests\"0\n" +
+	"\vInstanceIDs\x12!\n" +
+	"\finstance_ids\x18\x01 \x03(\tR\vinstanceIds\"!\n" +
 	"\tFilePaths\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\"\x93\x02\n" +
 	"\x11HostStatsResponse\x12-\n" +
@@ -7350,7 +7396,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"writeBytes\x12\x16\n" +
 	"\x06writes\x18\x05 \x01(\x03R\x06writes2V\n" +
 	"\x06Plugin\x12L\n" +
-	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\x99(\n" +
+	"\bDescribe\x12\x19.kilonova.driver.v1.Empty\x1a%.kilonova.driver.v1.PluginDescription2\xe9(\n" +
 	"\x06Driver\x12L\n" +
 	"\tConfigure\x12$.kilonova.driver.v1.ConfigureRequest\x1a\x19.kilonova.driver.v1.Empty\x12S\n" +
 	"\fCapabilities\x12\x19.kilonova.driver.v1.Empty\x1a(.kilonova.driver.v1.CapabilitiesResponse\x12S\n" +
@@ -7418,7 +7464,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\fBackingFiles\x12\x1e.kilonova.driver.v1.InstanceID\x1a\x1d.kilonova.driver.v1.FilePaths\x12L\n" +
 	"\tHostPower\x12$.kilonova.driver.v1.HostPowerRequest\x1a\x19.kilonova.driver.v1.Empty\x12X\n" +
 	"\x0fHostMaintenance\x12*.kilonova.driver.v1.HostMaintenanceRequest\x1a\x19.kilonova.driver.v1.Empty\x12G\n" +
-	"\bSetLease\x12 .kilonova.driver.v1.LeaseRequest\x1a\x19.kilonova.driver.v1.EmptyBBZ@github.com/kilonova-cloud/kilonova/plugins/driver/proto;driverpbb\x06proto3"
+	"\bSetLease\x12 .kilonova.driver.v1.LeaseRequest\x1a\x19.kilonova.driver.v1.Empty\x12N\n" +
+	"\x10ConfirmInstances\x12\x1f.kilonova.driver.v1.InstanceIDs\x1a\x19.kilonova.driver.v1.EmptyBBZ@github.com/kilonova-cloud/kilonova/plugins/driver/proto;driverpbb\x06proto3"
 
 var (
 	file_proto_driver_proto_rawDescOnce sync.Once
@@ -7432,7 +7479,7 @@ func file_proto_driver_proto_rawDescGZIP() []byte {
 	return file_proto_driver_proto_rawDescData
 }
 
-var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_proto_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
 var file_proto_driver_proto_goTypes = []any{
 	(*Empty)(nil),                   // 0: kilonova.driver.v1.Empty
 	(*PluginDescription)(nil),       // 1: kilonova.driver.v1.PluginDescription
@@ -7511,32 +7558,33 @@ var file_proto_driver_proto_goTypes = []any{
 	(*NICStats)(nil),                // 74: kilonova.driver.v1.NICStats
 	(*VolumeUsages)(nil),            // 75: kilonova.driver.v1.VolumeUsages
 	(*VolumeUsageEntry)(nil),        // 76: kilonova.driver.v1.VolumeUsageEntry
-	(*FilePaths)(nil),               // 77: kilonova.driver.v1.FilePaths
-	(*HostStatsResponse)(nil),       // 78: kilonova.driver.v1.HostStatsResponse
-	(*LeaseRequest)(nil),            // 79: kilonova.driver.v1.LeaseRequest
-	(*HostPowerRequest)(nil),        // 80: kilonova.driver.v1.HostPowerRequest
-	(*HostMaintenanceRequest)(nil),  // 81: kilonova.driver.v1.HostMaintenanceRequest
-	(*OpenDisksStep)(nil),           // 82: kilonova.driver.v1.OpenDisksStep
-	(*OpenDisksRequest)(nil),        // 83: kilonova.driver.v1.OpenDisksRequest
-	(*OpenedDisks)(nil),             // 84: kilonova.driver.v1.OpenedDisks
-	(*OpenedDisk)(nil),              // 85: kilonova.driver.v1.OpenedDisk
-	(*Firmware)(nil),                // 86: kilonova.driver.v1.Firmware
-	(*VolumePathRequest)(nil),       // 87: kilonova.driver.v1.VolumePathRequest
-	(*VolumeLayer)(nil),             // 88: kilonova.driver.v1.VolumeLayer
-	(*Counters)(nil),                // 89: kilonova.driver.v1.Counters
-	(*GuestCounters)(nil),           // 90: kilonova.driver.v1.GuestCounters
-	(*DeviceCounters)(nil),          // 91: kilonova.driver.v1.DeviceCounters
-	nil,                             // 92: kilonova.driver.v1.FingerprintResponse.AttributesEntry
-	nil,                             // 93: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
-	nil,                             // 94: kilonova.driver.v1.InstanceSpec.MetadataEntry
-	nil,                             // 95: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
-	nil,                             // 96: kilonova.driver.v1.Image.PropertiesEntry
-	nil,                             // 97: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	(*InstanceIDs)(nil),             // 77: kilonova.driver.v1.InstanceIDs
+	(*FilePaths)(nil),               // 78: kilonova.driver.v1.FilePaths
+	(*HostStatsResponse)(nil),       // 79: kilonova.driver.v1.HostStatsResponse
+	(*LeaseRequest)(nil),            // 80: kilonova.driver.v1.LeaseRequest
+	(*HostPowerRequest)(nil),        // 81: kilonova.driver.v1.HostPowerRequest
+	(*HostMaintenanceRequest)(nil),  // 82: kilonova.driver.v1.HostMaintenanceRequest
+	(*OpenDisksStep)(nil),           // 83: kilonova.driver.v1.OpenDisksStep
+	(*OpenDisksRequest)(nil),        // 84: kilonova.driver.v1.OpenDisksRequest
+	(*OpenedDisks)(nil),             // 85: kilonova.driver.v1.OpenedDisks
+	(*OpenedDisk)(nil),              // 86: kilonova.driver.v1.OpenedDisk
+	(*Firmware)(nil),                // 87: kilonova.driver.v1.Firmware
+	(*VolumePathRequest)(nil),       // 88: kilonova.driver.v1.VolumePathRequest
+	(*VolumeLayer)(nil),             // 89: kilonova.driver.v1.VolumeLayer
+	(*Counters)(nil),                // 90: kilonova.driver.v1.Counters
+	(*GuestCounters)(nil),           // 91: kilonova.driver.v1.GuestCounters
+	(*DeviceCounters)(nil),          // 92: kilonova.driver.v1.DeviceCounters
+	nil,                             // 93: kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	nil,                             // 94: kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	nil,                             // 95: kilonova.driver.v1.InstanceSpec.MetadataEntry
+	nil,                             // 96: kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	nil,                             // 97: kilonova.driver.v1.Image.PropertiesEntry
+	nil,                             // 98: kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 }
 var file_proto_driver_proto_depIdxs = []int32{
 	7,   // 0: kilonova.driver.v1.FingerprintResponse.inventory:type_name -> kilonova.driver.v1.Inventory
 	16,  // 1: kilonova.driver.v1.FingerprintResponse.cpu:type_name -> kilonova.driver.v1.CPUInfo
-	92,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
+	93,  // 2: kilonova.driver.v1.FingerprintResponse.attributes:type_name -> kilonova.driver.v1.FingerprintResponse.AttributesEntry
 	6,   // 3: kilonova.driver.v1.FingerprintResponse.checks:type_name -> kilonova.driver.v1.HostCheck
 	9,   // 4: kilonova.driver.v1.Inventory.cells:type_name -> kilonova.driver.v1.NUMACell
 	11,  // 5: kilonova.driver.v1.Inventory.devices:type_name -> kilonova.driver.v1.HostDevice
@@ -7547,20 +7595,20 @@ var file_proto_driver_proto_depIdxs = []int32{
 	14,  // 10: kilonova.driver.v1.Placement.cells:type_name -> kilonova.driver.v1.GuestCell
 	15,  // 11: kilonova.driver.v1.Placement.devices:type_name -> kilonova.driver.v1.PlacedDevice
 	19,  // 12: kilonova.driver.v1.InstanceSpec.ref:type_name -> kilonova.driver.v1.InstanceRef
-	93,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
+	94,  // 13: kilonova.driver.v1.InstanceSpec.extra_specs:type_name -> kilonova.driver.v1.InstanceSpec.ExtraSpecsEntry
 	26,  // 14: kilonova.driver.v1.InstanceSpec.image:type_name -> kilonova.driver.v1.Image
-	94,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
+	95,  // 15: kilonova.driver.v1.InstanceSpec.metadata:type_name -> kilonova.driver.v1.InstanceSpec.MetadataEntry
 	27,  // 16: kilonova.driver.v1.InstanceSpec.interfaces:type_name -> kilonova.driver.v1.Interface
 	35,  // 17: kilonova.driver.v1.InstanceSpec.volumes:type_name -> kilonova.driver.v1.Volume
 	25,  // 18: kilonova.driver.v1.InstanceSpec.files:type_name -> kilonova.driver.v1.File
 	13,  // 19: kilonova.driver.v1.InstanceSpec.placement:type_name -> kilonova.driver.v1.Placement
-	95,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
+	96,  // 20: kilonova.driver.v1.InstanceSpec.image_properties:type_name -> kilonova.driver.v1.InstanceSpec.ImagePropertiesEntry
 	26,  // 21: kilonova.driver.v1.InstanceSpec.kernel:type_name -> kilonova.driver.v1.Image
 	26,  // 22: kilonova.driver.v1.InstanceSpec.ramdisk:type_name -> kilonova.driver.v1.Image
 	24,  // 23: kilonova.driver.v1.InstanceSpec.ephemeral_disks:type_name -> kilonova.driver.v1.EphemeralDisk
 	22,  // 24: kilonova.driver.v1.InstanceSpec.labels:type_name -> kilonova.driver.v1.InstanceLabels
 	23,  // 25: kilonova.driver.v1.InstanceLabels.fixed_ips:type_name -> kilonova.driver.v1.FixedIP
-	96,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
+	97,  // 26: kilonova.driver.v1.Image.properties:type_name -> kilonova.driver.v1.Image.PropertiesEntry
 	28,  // 27: kilonova.driver.v1.Interface.tap:type_name -> kilonova.driver.v1.TapInterface
 	29,  // 28: kilonova.driver.v1.Interface.vhost_user:type_name -> kilonova.driver.v1.VhostUserInterface
 	30,  // 29: kilonova.driver.v1.Interface.host_device:type_name -> kilonova.driver.v1.HostDeviceInterface
@@ -7593,7 +7641,7 @@ var file_proto_driver_proto_depIdxs = []int32{
 	19,  // 56: kilonova.driver.v1.ExtendVolumeRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 57: kilonova.driver.v1.SnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 58: kilonova.driver.v1.VolumeSnapshotRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
-	97,  // 59: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
+	98,  // 59: kilonova.driver.v1.VolumeConnectorResponse.attributes:type_name -> kilonova.driver.v1.VolumeConnectorResponse.AttributesEntry
 	19,  // 60: kilonova.driver.v1.ShareRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	19,  // 61: kilonova.driver.v1.InterfaceRequest.ref:type_name -> kilonova.driver.v1.InstanceRef
 	27,  // 62: kilonova.driver.v1.InterfaceRequest.interface:type_name -> kilonova.driver.v1.Interface
@@ -7604,15 +7652,15 @@ var file_proto_driver_proto_depIdxs = []int32{
 	73,  // 67: kilonova.driver.v1.DiagnosticsResponse.disks:type_name -> kilonova.driver.v1.DiskStats
 	74,  // 68: kilonova.driver.v1.DiagnosticsResponse.nics:type_name -> kilonova.driver.v1.NICStats
 	76,  // 69: kilonova.driver.v1.VolumeUsages.volumes:type_name -> kilonova.driver.v1.VolumeUsageEntry
-	83,  // 70: kilonova.driver.v1.OpenDisksStep.request:type_name -> kilonova.driver.v1.OpenDisksRequest
+	84,  // 70: kilonova.driver.v1.OpenDisksStep.request:type_name -> kilonova.driver.v1.OpenDisksRequest
 	20,  // 71: kilonova.driver.v1.OpenDisksRequest.spec:type_name -> kilonova.driver.v1.InstanceSpec
-	86,  // 72: kilonova.driver.v1.OpenDisksRequest.firmware:type_name -> kilonova.driver.v1.Firmware
-	85,  // 73: kilonova.driver.v1.OpenedDisks.disks:type_name -> kilonova.driver.v1.OpenedDisk
-	86,  // 74: kilonova.driver.v1.OpenedDisks.firmware:type_name -> kilonova.driver.v1.Firmware
-	88,  // 75: kilonova.driver.v1.VolumePathRequest.layers:type_name -> kilonova.driver.v1.VolumeLayer
-	90,  // 76: kilonova.driver.v1.Counters.guests:type_name -> kilonova.driver.v1.GuestCounters
-	91,  // 77: kilonova.driver.v1.GuestCounters.disks:type_name -> kilonova.driver.v1.DeviceCounters
-	91,  // 78: kilonova.driver.v1.GuestCounters.nics:type_name -> kilonova.driver.v1.DeviceCounters
+	87,  // 72: kilonova.driver.v1.OpenDisksRequest.firmware:type_name -> kilonova.driver.v1.Firmware
+	86,  // 73: kilonova.driver.v1.OpenedDisks.disks:type_name -> kilonova.driver.v1.OpenedDisk
+	87,  // 74: kilonova.driver.v1.OpenedDisks.firmware:type_name -> kilonova.driver.v1.Firmware
+	89,  // 75: kilonova.driver.v1.VolumePathRequest.layers:type_name -> kilonova.driver.v1.VolumeLayer
+	91,  // 76: kilonova.driver.v1.Counters.guests:type_name -> kilonova.driver.v1.GuestCounters
+	92,  // 77: kilonova.driver.v1.GuestCounters.disks:type_name -> kilonova.driver.v1.DeviceCounters
+	92,  // 78: kilonova.driver.v1.GuestCounters.nics:type_name -> kilonova.driver.v1.DeviceCounters
 	0,   // 79: kilonova.driver.v1.Plugin.Describe:input_type -> kilonova.driver.v1.Empty
 	3,   // 80: kilonova.driver.v1.Driver.Configure:input_type -> kilonova.driver.v1.ConfigureRequest
 	0,   // 81: kilonova.driver.v1.Driver.Capabilities:input_type -> kilonova.driver.v1.Empty
@@ -7651,8 +7699,8 @@ var file_proto_driver_proto_depIdxs = []int32{
 	0,   // 114: kilonova.driver.v1.Driver.VolumeConnector:input_type -> kilonova.driver.v1.Empty
 	60,  // 115: kilonova.driver.v1.Driver.MountShare:input_type -> kilonova.driver.v1.ShareRequest
 	60,  // 116: kilonova.driver.v1.Driver.UnmountShare:input_type -> kilonova.driver.v1.ShareRequest
-	82,  // 117: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
-	87,  // 118: kilonova.driver.v1.Driver.SetVolumePath:input_type -> kilonova.driver.v1.VolumePathRequest
+	83,  // 117: kilonova.driver.v1.Driver.OpenDisks:input_type -> kilonova.driver.v1.OpenDisksStep
+	88,  // 118: kilonova.driver.v1.Driver.SetVolumePath:input_type -> kilonova.driver.v1.VolumePathRequest
 	61,  // 119: kilonova.driver.v1.Driver.AttachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
 	61,  // 120: kilonova.driver.v1.Driver.DetachInterface:input_type -> kilonova.driver.v1.InterfaceRequest
 	61,  // 121: kilonova.driver.v1.Driver.UpdateInterface:input_type -> kilonova.driver.v1.InterfaceRequest
@@ -7675,76 +7723,78 @@ var file_proto_driver_proto_depIdxs = []int32{
 	0,   // 138: kilonova.driver.v1.Driver.VolumeUsage:input_type -> kilonova.driver.v1.Empty
 	0,   // 139: kilonova.driver.v1.Driver.HostStats:input_type -> kilonova.driver.v1.Empty
 	18,  // 140: kilonova.driver.v1.Driver.BackingFiles:input_type -> kilonova.driver.v1.InstanceID
-	80,  // 141: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
-	81,  // 142: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
-	79,  // 143: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
-	1,   // 144: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
-	0,   // 145: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
-	4,   // 146: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
-	5,   // 147: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
-	17,  // 148: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
-	48,  // 149: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 150: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
-	49,  // 151: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
-	48,  // 152: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
-	48,  // 153: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
-	48,  // 154: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
-	0,   // 155: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
-	0,   // 156: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 157: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
-	0,   // 158: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
-	0,   // 159: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 160: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
-	0,   // 161: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
-	0,   // 162: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
-	0,   // 163: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
-	0,   // 164: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
-	0,   // 165: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
-	0,   // 166: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
-	0,   // 167: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
-	0,   // 168: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
-	0,   // 169: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
-	0,   // 170: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
-	0,   // 171: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
-	47,  // 172: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 173: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 174: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 175: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
-	0,   // 176: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
-	0,   // 177: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
-	0,   // 178: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
-	59,  // 179: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
-	0,   // 180: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
-	0,   // 181: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
-	84,  // 182: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
-	0,   // 183: kilonova.driver.v1.Driver.SetVolumePath:output_type -> kilonova.driver.v1.Empty
-	47,  // 184: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
-	0,   // 185: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 186: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
-	0,   // 187: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
-	21,  // 188: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
-	63,  // 189: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
-	63,  // 190: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
-	0,   // 191: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
-	64,  // 192: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
-	0,   // 193: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 194: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 195: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
-	0,   // 196: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
-	66,  // 197: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
-	0,   // 198: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
-	68,  // 199: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
-	70,  // 200: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
-	71,  // 201: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
-	89,  // 202: kilonova.driver.v1.Driver.ReadCounters:output_type -> kilonova.driver.v1.Counters
-	75,  // 203: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
-	78,  // 204: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
-	77,  // 205: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
-	0,   // 206: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
-	0,   // 207: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
-	0,   // 208: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
-	144, // [144:209] is the sub-list for method output_type
-	79,  // [79:144] is the sub-list for method input_type
+	81,  // 141: kilonova.driver.v1.Driver.HostPower:input_type -> kilonova.driver.v1.HostPowerRequest
+	82,  // 142: kilonova.driver.v1.Driver.HostMaintenance:input_type -> kilonova.driver.v1.HostMaintenanceRequest
+	80,  // 143: kilonova.driver.v1.Driver.SetLease:input_type -> kilonova.driver.v1.LeaseRequest
+	77,  // 144: kilonova.driver.v1.Driver.ConfirmInstances:input_type -> kilonova.driver.v1.InstanceIDs
+	1,   // 145: kilonova.driver.v1.Plugin.Describe:output_type -> kilonova.driver.v1.PluginDescription
+	0,   // 146: kilonova.driver.v1.Driver.Configure:output_type -> kilonova.driver.v1.Empty
+	4,   // 147: kilonova.driver.v1.Driver.Capabilities:output_type -> kilonova.driver.v1.CapabilitiesResponse
+	5,   // 148: kilonova.driver.v1.Driver.Fingerprint:output_type -> kilonova.driver.v1.FingerprintResponse
+	17,  // 149: kilonova.driver.v1.Driver.Events:output_type -> kilonova.driver.v1.Event
+	48,  // 150: kilonova.driver.v1.Driver.Create:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 151: kilonova.driver.v1.Driver.Destroy:output_type -> kilonova.driver.v1.Empty
+	49,  // 152: kilonova.driver.v1.Driver.List:output_type -> kilonova.driver.v1.InstanceList
+	48,  // 153: kilonova.driver.v1.Driver.Inspect:output_type -> kilonova.driver.v1.InstanceStatus
+	48,  // 154: kilonova.driver.v1.Driver.Recover:output_type -> kilonova.driver.v1.InstanceStatus
+	48,  // 155: kilonova.driver.v1.Driver.Rebuild:output_type -> kilonova.driver.v1.InstanceStatus
+	0,   // 156: kilonova.driver.v1.Driver.Resize:output_type -> kilonova.driver.v1.Empty
+	0,   // 157: kilonova.driver.v1.Driver.RevertResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 158: kilonova.driver.v1.Driver.ConfirmResize:output_type -> kilonova.driver.v1.Empty
+	0,   // 159: kilonova.driver.v1.Driver.Redefine:output_type -> kilonova.driver.v1.Empty
+	0,   // 160: kilonova.driver.v1.Driver.Rescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 161: kilonova.driver.v1.Driver.Unrescue:output_type -> kilonova.driver.v1.Empty
+	0,   // 162: kilonova.driver.v1.Driver.Start:output_type -> kilonova.driver.v1.Empty
+	0,   // 163: kilonova.driver.v1.Driver.Stop:output_type -> kilonova.driver.v1.Empty
+	0,   // 164: kilonova.driver.v1.Driver.Reboot:output_type -> kilonova.driver.v1.Empty
+	0,   // 165: kilonova.driver.v1.Driver.Pause:output_type -> kilonova.driver.v1.Empty
+	0,   // 166: kilonova.driver.v1.Driver.Unpause:output_type -> kilonova.driver.v1.Empty
+	0,   // 167: kilonova.driver.v1.Driver.Suspend:output_type -> kilonova.driver.v1.Empty
+	0,   // 168: kilonova.driver.v1.Driver.Resume:output_type -> kilonova.driver.v1.Empty
+	0,   // 169: kilonova.driver.v1.Driver.TriggerCrashDump:output_type -> kilonova.driver.v1.Empty
+	0,   // 170: kilonova.driver.v1.Driver.SetAdminPassword:output_type -> kilonova.driver.v1.Empty
+	0,   // 171: kilonova.driver.v1.Driver.Quiesce:output_type -> kilonova.driver.v1.Empty
+	0,   // 172: kilonova.driver.v1.Driver.Unquiesce:output_type -> kilonova.driver.v1.Empty
+	47,  // 173: kilonova.driver.v1.Driver.AttachVolume:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 174: kilonova.driver.v1.Driver.DetachVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 175: kilonova.driver.v1.Driver.SwapVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 176: kilonova.driver.v1.Driver.ExtendVolume:output_type -> kilonova.driver.v1.Empty
+	0,   // 177: kilonova.driver.v1.Driver.Snapshot:output_type -> kilonova.driver.v1.Empty
+	0,   // 178: kilonova.driver.v1.Driver.VolumeSnapshotCreate:output_type -> kilonova.driver.v1.Empty
+	0,   // 179: kilonova.driver.v1.Driver.VolumeSnapshotDelete:output_type -> kilonova.driver.v1.Empty
+	59,  // 180: kilonova.driver.v1.Driver.VolumeConnector:output_type -> kilonova.driver.v1.VolumeConnectorResponse
+	0,   // 181: kilonova.driver.v1.Driver.MountShare:output_type -> kilonova.driver.v1.Empty
+	0,   // 182: kilonova.driver.v1.Driver.UnmountShare:output_type -> kilonova.driver.v1.Empty
+	85,  // 183: kilonova.driver.v1.Driver.OpenDisks:output_type -> kilonova.driver.v1.OpenedDisks
+	0,   // 184: kilonova.driver.v1.Driver.SetVolumePath:output_type -> kilonova.driver.v1.Empty
+	47,  // 185: kilonova.driver.v1.Driver.AttachInterface:output_type -> kilonova.driver.v1.AttachedDevice
+	0,   // 186: kilonova.driver.v1.Driver.DetachInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 187: kilonova.driver.v1.Driver.UpdateInterface:output_type -> kilonova.driver.v1.Empty
+	0,   // 188: kilonova.driver.v1.Driver.ResetLinks:output_type -> kilonova.driver.v1.Empty
+	21,  // 189: kilonova.driver.v1.Driver.ProbeGuestAgent:output_type -> kilonova.driver.v1.GuestAgent
+	63,  // 190: kilonova.driver.v1.Driver.CheckMigrateDestination:output_type -> kilonova.driver.v1.MigrateCheck
+	63,  // 191: kilonova.driver.v1.Driver.CheckMigrateSource:output_type -> kilonova.driver.v1.MigrateCheck
+	0,   // 192: kilonova.driver.v1.Driver.PrepareMigration:output_type -> kilonova.driver.v1.Empty
+	64,  // 193: kilonova.driver.v1.Driver.LiveMigrate:output_type -> kilonova.driver.v1.MigrateProgress
+	0,   // 194: kilonova.driver.v1.Driver.ForceCompleteMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 195: kilonova.driver.v1.Driver.AbortMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 196: kilonova.driver.v1.Driver.FinishMigration:output_type -> kilonova.driver.v1.Empty
+	0,   // 197: kilonova.driver.v1.Driver.RollbackMigration:output_type -> kilonova.driver.v1.Empty
+	66,  // 198: kilonova.driver.v1.Driver.ExportDisks:output_type -> kilonova.driver.v1.DiskFiles
+	0,   // 199: kilonova.driver.v1.Driver.ImportDisks:output_type -> kilonova.driver.v1.Empty
+	68,  // 200: kilonova.driver.v1.Driver.ConsoleOutput:output_type -> kilonova.driver.v1.ConsoleOutputResponse
+	70,  // 201: kilonova.driver.v1.Driver.ConsoleEndpoint:output_type -> kilonova.driver.v1.ConsoleEndpointResponse
+	71,  // 202: kilonova.driver.v1.Driver.Diagnostics:output_type -> kilonova.driver.v1.DiagnosticsResponse
+	90,  // 203: kilonova.driver.v1.Driver.ReadCounters:output_type -> kilonova.driver.v1.Counters
+	75,  // 204: kilonova.driver.v1.Driver.VolumeUsage:output_type -> kilonova.driver.v1.VolumeUsages
+	79,  // 205: kilonova.driver.v1.Driver.HostStats:output_type -> kilonova.driver.v1.HostStatsResponse
+	78,  // 206: kilonova.driver.v1.Driver.BackingFiles:output_type -> kilonova.driver.v1.FilePaths
+	0,   // 207: kilonova.driver.v1.Driver.HostPower:output_type -> kilonova.driver.v1.Empty
+	0,   // 208: kilonova.driver.v1.Driver.HostMaintenance:output_type -> kilonova.driver.v1.Empty
+	0,   // 209: kilonova.driver.v1.Driver.SetLease:output_type -> kilonova.driver.v1.Empty
+	0,   // 210: kilonova.driver.v1.Driver.ConfirmInstances:output_type -> kilonova.driver.v1.Empty
+	145, // [145:211] is the sub-list for method output_type
+	79,  // [79:145] is the sub-list for method input_type
 	79,  // [79:79] is the sub-list for extension type_name
 	79,  // [79:79] is the sub-list for extension extendee
 	0,   // [0:79] is the sub-list for field type_name
@@ -7779,7 +7829,7 @@ func file_proto_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_driver_proto_rawDesc), len(file_proto_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   98,
+			NumMessages:   99,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

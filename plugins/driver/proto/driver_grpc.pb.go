@@ -196,6 +196,7 @@ const (
 	Driver_HostPower_FullMethodName               = "/kilonova.driver.v1.Driver/HostPower"
 	Driver_HostMaintenance_FullMethodName         = "/kilonova.driver.v1.Driver/HostMaintenance"
 	Driver_SetLease_FullMethodName                = "/kilonova.driver.v1.Driver/SetLease"
+	Driver_ConfirmInstances_FullMethodName        = "/kilonova.driver.v1.Driver/ConfirmInstances"
 )
 
 // DriverClient is the client API for Driver service.
@@ -268,6 +269,7 @@ type DriverClient interface {
 	HostPower(ctx context.Context, in *HostPowerRequest, opts ...grpc.CallOption) (*Empty, error)
 	HostMaintenance(ctx context.Context, in *HostMaintenanceRequest, opts ...grpc.CallOption) (*Empty, error)
 	SetLease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*Empty, error)
+	ConfirmInstances(ctx context.Context, in *InstanceIDs, opts ...grpc.CallOption) (*Empty, error)
 }
 
 type driverClient struct {
@@ -948,6 +950,16 @@ func (c *driverClient) SetLease(ctx context.Context, in *LeaseRequest, opts ...g
 	return out, nil
 }
 
+func (c *driverClient) ConfirmInstances(ctx context.Context, in *InstanceIDs, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Driver_ConfirmInstances_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DriverServer is the server API for Driver service.
 // All implementations must embed UnimplementedDriverServer
 // for forward compatibility.
@@ -1018,6 +1030,7 @@ type DriverServer interface {
 	HostPower(context.Context, *HostPowerRequest) (*Empty, error)
 	HostMaintenance(context.Context, *HostMaintenanceRequest) (*Empty, error)
 	SetLease(context.Context, *LeaseRequest) (*Empty, error)
+	ConfirmInstances(context.Context, *InstanceIDs) (*Empty, error)
 	mustEmbedUnimplementedDriverServer()
 }
 
@@ -1219,6 +1232,9 @@ func (UnimplementedDriverServer) HostMaintenance(context.Context, *HostMaintenan
 }
 func (UnimplementedDriverServer) SetLease(context.Context, *LeaseRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLease not implemented")
+}
+func (UnimplementedDriverServer) ConfirmInstances(context.Context, *InstanceIDs) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmInstances not implemented")
 }
 func (UnimplementedDriverServer) mustEmbedUnimplementedDriverServer() {}
 func (UnimplementedDriverServer) testEmbeddedByValue()                {}
@@ -2361,6 +2377,24 @@ func _Driver_SetLease_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Driver_ConfirmInstances_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InstanceIDs)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServer).ConfirmInstances(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Driver_ConfirmInstances_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServer).ConfirmInstances(ctx, req.(*InstanceIDs))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Driver_ServiceDesc is the grpc.ServiceDesc for Driver service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2607,6 +2641,10 @@ var Driver_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetLease",
 			Handler:    _Driver_SetLease_Handler,
+		},
+		{
+			MethodName: "ConfirmInstances",
+			Handler:    _Driver_ConfirmInstances_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

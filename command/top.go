@@ -18,7 +18,8 @@ func init() {
 			name: "instance top", usage: "[options]", synopsis: "List the instances that use the most",
 			agent: true, output: true, flags: c.instanceFlags, run: c.instances,
 			prose: "Shows the last sample of CPU, memory, disk and network, which hosts take every 15 seconds. CPUs " +
-				"is the number of busy processors. A dash is a value that was not measured.\n\n" +
+				"is the number of busy processors. A dash is a value that was not measured in the last 30 seconds. On " +
+				"a host with many guests, they take turns for memory, disk and network.\n\n" +
 				"To find the guest that slows a host: kilonova instance top -host HOST",
 		}
 	})

@@ -171,7 +171,10 @@ func (s *Sampler) record(last *round, next round) {
 		if sample.DetailsAt.IsZero() { // the driver has deferred them
 			sample.DetailsAt, sample.MemoryBytes = before.DetailsAt, before.MemoryBytes
 			sample.Disks, sample.NICs = before.Disks, before.NICs
-			sample.Use = before.Use
+			sample.Use = usage.Gap()
+			if sample.At.Sub(before.DetailsAt) < 2*next.period { // older values would pass for present ones
+				sample.Use = before.Use
+			}
 		} else {
 			sample.Use = detailsBetween(before, sample)
 			s.history.add(id, before.DetailsAt, sample.DetailsAt, sample.Use)

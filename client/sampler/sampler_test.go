@@ -169,8 +169,12 @@ func TestStoppedRebootedAndDeleted(t *testing.T) {
 func TestDeferredDetails(t *testing.T) {
 	inBed(t, func(t *testing.T, b *bed) {
 		b.pass(1)
-		b.pass(3, func() { b.deferred = true })
+		b.pass(1, func() { b.deferred = true })
 		require.Equal(t, steady, b.report("", "a").Guests["a"].Use)
+		b.pass(2)
+		outdated := usage.Gap()
+		outdated[usage.CPU] = steady[usage.CPU]
+		require.Equal(t, fmt.Sprint(outdated), fmt.Sprint(b.report("", "a").Guests["a"].Use))
 		require.Equal(t, "1111", b.graph("1h", usage.CPU, "a"))
 		require.Equal(t, "1...", b.graph("1h", usage.DiskWrites, "a"))
 		b.pass(1, func() { b.deferred = false })

@@ -136,7 +136,7 @@ func TestQoSLimitsFollowTheSpecs(t *testing.T) {
 	commit(r, volumes.QoSPut, &volumes.QoSRequest{ID: "q", Name: "slow",
 		Specs: volumes.MapEdit{Set: map[string]string{"read_iops_sec_per_gb": "50"}}})
 	commit(r, volumes.QoSLink, &volumes.QoSLinkRequest{ID: "q", TypeID: "t"})
-	require.Zero(t, limits())
+	require.Equal(t, volumes.Limits{ReadIOPS: 100}, limits(), "the default consumer is back-end")
 	commit(r, volumes.QoSPut, &volumes.QoSRequest{ID: "q", Consumer: "both"})
 	require.Equal(t, volumes.Limits{ReadIOPS: 100}, limits())
 	commit(r, volumes.QoSDelete, &volumes.QoSDeleteRequest{ID: "q", Force: true})

@@ -16,7 +16,8 @@ type QoS struct {
 	structs.Meta
 	ID   string `codec:"id"`
 	Name string `codec:"n"`
-	// Consumer is front-end, back-end or both. Only the hypervisor, the front end, applies limits.
+	// Consumer is front-end, back-end or both. No store has limits of its own, so the hypervisor
+	// applies them for every consumer.
 	Consumer  string            `codec:"c"`
 	Specs     map[string]string `codec:"s,omitempty"`
 	CreatedAt structs.Time      `codec:"created"`
@@ -43,7 +44,7 @@ func AllQoS(r state.Reader) iter.Seq[*QoS] { return qosTable.All(r) }
 // LimitsOf returns the limits that the hypervisor applies to a volume.
 func LimitsOf(r state.Reader, v *Volume) Limits {
 	q := GetQoS(r, GetType(r, v.TypeID).QoSID)
-	if q == nil || q.Consumer == "back-end" {
+	if q == nil {
 		return Limits{}
 	}
 	return q.Limits(v)

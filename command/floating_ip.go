@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -37,10 +39,17 @@ func deleteFloatingIP(ctx context.Context, q *request, item record) error {
 	if len(forwardings) > 0 && q.isOfVPN(ctx, item) {
 		return errors.New("the project's VPN has this address (want `kilonova vpn delete`, which gives it back)")
 	}
-	if err = floatingIPResource.remove(ctx, q.in, item); err == nil && len(forwardings) > 0 {
+	// The Network API deletes no floating IP that has port forwardings.
+	for _, f := range forwardings {
+		path := floatingIPResource.at(item.text("id"), "port_forwardings/"+url.PathEscape(f.id))
+		if err := q.in.call(ctx, http.MethodDelete, path, nil, nil); err != nil {
+			return err
+		}
+	}
+	if len(forwardings) > 0 {
 		q.notef("Deleted: port forwardings %s.", printable(cellText(forwardings)))
 	}
-	return err
+	return floatingIPResource.remove(ctx, q.in, item)
 }
 
 // isOfVPN reports whether a floating IP leads to the project's VPN. A cloud that does not tell has none.
@@ -56,6 +65,7 @@ type forwardingView struct {
 	Internal     string `json:"internal_port_range"`
 	FixedAddress string `json:"internal_ip_address"`
 	PortID       string `json:"internal_port_id"`
+	id           string
 }
 
 // String returns, for example, "tcp 2222 to 10.1.0.5:22".
@@ -69,6 +79,7 @@ func forwardingsOf(floating record) ([]forwardingView, error) {
 	var in struct {
 		All []struct {
 			forwardingView
+			ID string `json:"id"`
 			// A Neutron without ranges has only these.
 			ExternalPort int `json:"external_port"`
 			InternalPort int `json:"internal_port"`
@@ -77,6 +88,7 @@ func forwardingsOf(floating record) ([]forwardingView, error) {
 	err := floating.into(&in)
 	var all []forwardingView
 	for _, f := range in.All {
+		f.id = f.ID
 		f.External = cmp.Or(f.External, fmt.Sprintf("%d:%[1]d", f.ExternalPort))
 		f.Internal = cmp.Or(f.Internal, fmt.Sprintf("%d:%[1]d", f.InternalPort))
 		all = append(all, f.forwardingView)

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -41,7 +42,10 @@ func TestDeletionPrintsUses(t *testing.T) {
 	require.Contains(t, notesOf(t, "flavor delete 1"), uses)
 	require.Contains(t, refused(t, "security-group delete kilonova-vpn"), "\n  vpn: ")
 	require.Contains(t, refused(t, "router delete main"), "\n  network: web\n")
-	do(t, "api DELETE /network/v2.0/floatingips/"+do(t, "floating-ip list -t {{range.}}{{.id}}{{end}}"))
+	floating := "/network/v2.0/floatingips/" + do(t, "floating-ip list -t {{range.}}{{.id}}{{end}}")
+	listed := do(t, "api GET "+floating+"/port_forwardings")
+	forwarding := regexp.MustCompile(`"id": *"([^"]+)"`).FindStringSubmatch(listed)
+	do(t, "api DELETE "+floating+"/port_forwardings/"+forwarding[1])
 	require.Contains(t, do(t, "vpn status"), "its floating IP, port or port forwarding was deleted")
 	require.Contains(t, notesOf(t, "instance delete kilonova-vpn"), "\n  vpn: ")
 }

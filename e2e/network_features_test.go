@@ -97,7 +97,7 @@ func TestNetworkGuestsKeepPortFeatures(t *testing.T) {
 	require.ErrorContains(t, f.leftovers(host), "kni", "the check for leftovers finds the queue of the limit")
 	run("server delete vm")
 	host.kill()
-	run("floating ip delete " + address)
+	cli.run(bin, "floating-ip", "delete", address) // with its port forwarding
 	host.start()
 	eventually(t, 2*time.Minute, "the instance is gone", func() error {
 		_, err := s.try("network", "trunk", "delete", "t")

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -16,16 +17,46 @@ func (t *transaction) guardRouter(n *nat, floating *nftables.Set) {
 	t.hook(floating.Table, "departures", nftables.ChainHookPostrouting, afterTranslation,
 		n.departureRules(floating)...)
 	t.restrict(floating.Table, n)
+	t.separateScopes(floating.Table, n.scopes4, transitNextHop)
 	if !hasIPv6() {
 		return
 	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv6}
 	t.replaceTable(table)
 	t.restrict(table, n)
+	t.separateScopes(table, n.scopes6, n.transit6)
 	t.hook(table, "arrivals", nftables.ChainHookForward, 0, slices.Concat(dropSources(gatewayPrefix, 8, n.inside6),
 		dropSources(floatingPrefix, 8, []netip.Prefix{everyIPv6}))...) // floating IPs are IPv4 only
 	t.hook(table, "departures", nftables.ChainHookPostrouting, afterTranslation,
 		slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, gatewayPrefix), isVXLAN(), then(expr.VerdictDrop)))
+}
+
+// separateScopes drops the packets between interfaces of different address scopes. scopes has the
+// devices of each. As in Neutron, a floating IP is reachable from all scopes.
+func (t *transaction) separateScopes(table *nftables.Table, scopes [][]string, transit netip.Addr) {
+	if scopes == nil {
+		return
+	}
+	nextHop := &expr.Rt{Register: 1, Key: expr.RtNexthop6}
+	if transit.Is4() {
+		nextHop.Key = expr.RtNexthop4
+	}
+	pass := then(expr.VerdictAccept)
+	rules := [][]expr.Any{slices.Concat(connectionHas(expr.CtKeySTATUS, statusDestinationNAT), pass),
+		// The way to the gateway host leads through one of the interfaces, whatever its scope.
+		slices.Concat([]expr.Any{nextHop, &expr.Cmp{Register: 1, Data: transit.AsSlice()}}, pass)}
+	for i, devices := range scopes {
+		chain := t.AddChain(&nftables.Chain{Name: fmt.Sprint("scope-", i), Table: table})
+		for _, other := range without(slices.Concat(scopes...), devices) {
+			t.AddRule(&nftables.Rule{Table: table, Chain: chain,
+				Exprs: slices.Concat(deviceBegins(expr.MetaKeyOIFNAME, other), then(expr.VerdictDrop))})
+		}
+		for _, device := range devices {
+			rules = append(rules, append(deviceBegins(expr.MetaKeyIIFNAME, device),
+				&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain.Name}))
+		}
+	}
+	t.hook(table, "scopes", nftables.ChainHookForward, 0, rules...)
 }
 
 // dropSources drops packets that arrive at a kind of device with a source in one of the router's own

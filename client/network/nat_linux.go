@@ -93,7 +93,8 @@ type loadedNAT struct {
 func (d *dataplane) changeNAT(in *space, name string, n *nat) (err error) {
 	old, known := d.translations[name]
 	delete(d.translations, name)
-	if len(n.floating) == 0 && len(n.gateway) == 0 && len(n.egress.subnets) == 0 && len(n.verdicts) == 0 {
+	if len(n.floating) == 0 && len(n.gateway) == 0 && len(n.egress.subnets) == 0 && len(n.verdicts) == 0 &&
+		n.scopes4 == nil && n.scopes6 == nil {
 		return deleteTables(in.ns, tableName)
 	}
 	now := generation(in.ns)

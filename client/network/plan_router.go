@@ -3,6 +3,7 @@ package network
 import (
 	"cmp"
 	"crypto/sha256"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -42,6 +43,10 @@ type nat struct {
 	egress   egress
 	// verdicts is empty unless the router has blackholes.
 	verdicts []routeVerdict
+	// scopes4 and scopes6 have the devices of the interfaces by their address scope. Each is nil unless the
+	// router has several scopes of that IP version.
+	scopes4, scopes6 [][]string
+	transit6         netip.Addr // is for IPv6 what transitNextHop is for IPv4
 }
 
 // transitNextHop stands for the gateway host in the routes of the other hosts. Nothing has the
@@ -92,7 +97,30 @@ func (b *planner) addRouter(r *networks.HostRouter) {
 	b.addExtraRoutes(&space, r)
 	b.addEgress(&space, r)
 	space.nat.verdicts = routeVerdicts(r)
+	space.nat.scopes4, space.nat.scopes6 = devicesByScope(r, true), devicesByScope(r, false)
+	space.nat.transit6 = linkLocal(transitMAC(r.ID))
 	b.spaces = append(b.spaces, space)
+}
+
+// devicesByScope returns nat.scopes4 or nat.scopes6.
+func devicesByScope(r *networks.HostRouter, ipv4 bool) (groups [][]string) {
+	devices := map[structs.AddressScopeID][]string{}
+	for _, i := range r.Interfaces {
+		scope := i.Scope6
+		if ipv4 {
+			scope = i.Scope4
+		}
+		if slices.ContainsFunc(i.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() == ipv4 }) {
+			devices[scope] = append(devices[scope], deviceName(routerPrefix, i.PortID))
+		}
+	}
+	if len(devices) < 2 {
+		return nil
+	}
+	for _, scope := range slices.Sorted(maps.Keys(devices)) {
+		groups = append(groups, devices[scope])
+	}
+	return groups
 }
 
 // addInterface connects the router to a network.

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 	"time"
@@ -72,4 +73,52 @@ func TestAddressScopes(t *testing.T) {
 	w.misses(l, guests[0].address)
 	guests[0].connect(l, w.beyond, 80)
 	require.Equal(t, gateway, <-sees)
+}
+
+func TestRouterKeepsScopesApart(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	external, open := l.external(), l.openGroup()
+	red := l.network(networks.Network{}, "10.0.1.0/24", "fd00:1::/64")
+	blue := l.network(networks.Network{}, "10.0.2.0/24", "fd00:2::/64")
+	l.gatewayHost(l.router(external, red, blue), l.hosts[1])
+	a, b := l.port(l.hosts[0], red, open), l.port(l.hosts[1], blue, open)
+	floating := l.floatingIP(external, b).Address
+	l.apply()
+	one, two := l.hosts[0].boot(a), l.hosts[1].boot(b)
+	for i, version := range []int{4, 6} {
+		target := b.FixedIPs[i].Address
+		require.Equal(t, version == 4, target.Is4())
+		one.reaches(l, target)
+		put := func(n structs.NetworkID, scope string) {
+			id := structs.AddressScopeID(fmt.Sprint(scope, version))
+			if networks.GetAddressScope(l.read(), id) == nil {
+				propose(l, networks.AddressScopePut, &networks.AddressScopePutRequest{
+					Scopes: []networks.AddressScope{{ID: id, IPVersion: version}}})
+			}
+			pool := networks.SubnetPool{ID: structs.SubnetPoolID(fmt.Sprint(n, version))}
+			if old := networks.GetSubnetPool(l.read(), pool.ID); old != nil {
+				pool = *old
+			}
+			pool.ScopeID = id
+			for s := range networks.NetworkSubnets(l.read(), n) {
+				if s.IPVersion() == version {
+					pool.Prefixes = []netip.Prefix{s.CIDR}
+				}
+			}
+			propose(l, networks.SubnetPoolPut, &networks.SubnetPoolPutRequest{Pools: []networks.SubnetPool{pool}})
+			if networks.NetworkScope(l.read(), n, version) == "" {
+				propose(l, networks.SubnetOnboard, &networks.SubnetOnboardRequest{ID: pool.ID, NetworkID: n})
+			}
+			l.apply()
+		}
+		put(red, "red")
+		one.misses(l, target)
+		put(blue, "blue")
+		one.misses(l, target)
+		two.misses(l, a.FixedIPs[i].Address)
+		one.reaches(l, floating)
+		put(blue, "red")
+		one.reaches(l, target)
+	}
 }

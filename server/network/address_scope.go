@@ -22,8 +22,14 @@ func (s *Service) addressScopeKind() kind[structs.AddressScopeID, networks.Addre
 		id:      func(v *scope) *structs.AddressScopeID { return &v.ID },
 		record:  func(v *scope) *scope { return v },
 		spec:    func(v *scope) *scope { return new(*v) },
-		check:   func(state.Reader, policy.Caller, *scope, *scope, Given) error { return nil },
-		create:  put, update: putOne(put),
+		check: func(_ state.Reader, _ policy.Caller, old, v *scope, _ Given) error {
+			if old != nil && old.Shared && !v.Shared {
+				return invalid("AddressScopeUpdateError", "Unable to update address scope %s : Shared address scope "+
+					"can't be unshared. Delete its RBAC policy for * instead.", v.ID)
+			}
+			return nil
+		},
+		create: put, update: putOne(put),
 		remove: removeBy(s, networks.AddressScopeDelete),
 	}
 }

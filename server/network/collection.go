@@ -47,9 +47,11 @@ type kind[ID ~string, T, S any] struct {
 	check func(state.Reader, policy.Caller, *T, *S, Given) error
 	// borrows, unless nil, returns the shared objects that a resource needs. See borrowedIn.
 	borrows func(state.Reader, *T) networks.Borrowed
-	create  func(context.Context, []S, structs.Time) ([]*T, error)
-	update  func(context.Context, *S, structs.Time) (*T, error)
-	remove  func(ctx context.Context, caller policy.Caller, id ID, ifIndex uint64) error
+	// inUse, unless nil, returns why the caller cannot delete a resource now.
+	inUse  func(state.Reader, policy.Caller, *T) error
+	create func(context.Context, []S, structs.Time) ([]*T, error)
+	update func(context.Context, *S, structs.Time) (*T, error)
+	remove func(ctx context.Context, caller policy.Caller, id ID, ifIndex uint64) error
 }
 
 // Given has the names of the attributes that a request sets to other values than their defaults,
@@ -428,6 +430,11 @@ func (c *Collection[ID, T, S]) Delete(ctx context.Context, caller policy.Caller,
 		}
 		if err := checkRevision(common(old), revision); err != nil {
 			return fsm.None{}, err
+		}
+		if c.kind.inUse != nil {
+			if err := c.kind.inUse(rd, caller, old); err != nil {
+				return fsm.None{}, err
+			}
 		}
 		index := uint64(0)
 		if revision != nil {

@@ -32,6 +32,13 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 			return s.usableExternal(rd, caller, f.NetworkID)
 		},
 		check: s.checkFloatingIP,
+		inUse: func(rd state.Reader, _ policy.Caller, f *networks.FloatingIP) error {
+			for range networks.Forwardings(rd, f.ID) {
+				return conflict("FipInUseByPortForwarding", "Floating IP %s in use by Port Forwarding resources. "+
+					"Delete those first.", f.ID)
+			}
+			return nil
+		},
 		create: func(ctx context.Context, list []networks.FloatingIPSpec,
 			at structs.Time) ([]*networks.FloatingIP, error) {
 			return networks.FloatingIPCreate.Propose(ctx, s.core, &networks.FloatingIPCreateRequest{FloatingIPs: list,
@@ -47,6 +54,13 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 			return err
 		},
 	}
+}
+
+// DeleteForwardedIP deletes a floating IP together with its port forwardings, which FloatingIPs.Delete refuses.
+func (s *Service) DeleteForwardedIP(ctx context.Context, caller policy.Caller, id structs.FloatingIPID) error {
+	withForwardings := *s.FloatingIPs
+	withForwardings.kind.inUse = nil
+	return withForwardings.Delete(ctx, caller, id, nil)
 }
 
 // checkFloatingIP refuses an association with a port that the caller may not see, that belongs

@@ -57,6 +57,15 @@ func (s *Service) portKind() kind[structs.PortID, networks.Port, networks.PortSp
 		},
 		parent: s.checkPortNetwork,
 		check:  s.checkPort,
+		inUse: func(rd state.Reader, caller policy.Caller, p *networks.Port) error {
+			for f := range networks.PortFloatingIPs(rd, p.ID) {
+				if !s.FloatingIPs.Shows(rd, caller, f) {
+					return conflict("FipAssociated", "Unable to complete the operation on port %s because the port "+
+						"still has an associated floating IP of another project. Ask an administrator.", p.ID)
+				}
+			}
+			return nil
+		},
 		create: func(ctx context.Context, list []networks.PortSpec, at structs.Time) ([]*networks.Port, error) {
 			return networks.PortCreate.Propose(ctx, s.core, &networks.PortCreateRequest{Ports: list, Now: at})
 		},

@@ -29,7 +29,11 @@ func (s *Service) qosPolicyKind() kind[structs.QoSPolicyID, networks.QoSPolicy, 
 }
 
 // checkQoSPolicy leaves sharing with all projects to those who may do it by an RBAC policy.
-func checkQoSPolicy(_ state.Reader, caller policy.Caller, old, v *networks.QoSPolicy, _ Given) error {
+func checkQoSPolicy(rd state.Reader, caller policy.Caller, old, v *networks.QoSPolicy, _ Given) error {
+	if old != nil && old.Shared && !v.Shared {
+		return checkWithdrawal(rd, &networks.Share{Type: "qos_policy", ObjectID: string(v.ID),
+			Action: networks.AccessShared, Target: networks.Everyone})
+	}
 	if !v.Shared || old != nil && old.Shared {
 		return nil
 	}

@@ -21,6 +21,7 @@ func (s *Service) shareKind() kind[structs.ShareID, networks.Share, networks.Sha
 		spec:    func(v *share) *share { return new(*v) },
 		object:  func(_ state.Reader, v *share) policy.Object { return shareObject{v} },
 		check:   s.checkShare,
+		inUse:   func(rd state.Reader, _ policy.Caller, v *share) error { return checkWithdrawal(rd, v) },
 		create: func(ctx context.Context, list []share, at structs.Time) ([]*share, error) {
 			return networks.ShareCreate.Propose(ctx, s.core, &networks.ShareCreateRequest{Shares: list, Now: at})
 		},
@@ -60,19 +61,45 @@ func (s *Service) checkShare(rd state.Reader, caller policy.Caller, old, v *netw
 	if err := s.authorizeReach(rd, caller, cmp.Or(old, v)); err != nil {
 		return err
 	}
-	pool := networks.GetSubnetPool(rd, structs.SubnetPoolID(v.ObjectID))
-	if pool == nil || (old != nil && old.Target == v.Target) {
+	if old != nil && old.Target == v.Target {
 		return nil
 	}
-	return checkScopeReach(rd, pool, v)
+	if old != nil {
+		if err := checkWithdrawal(rd, old); err != nil {
+			return err
+		}
+	}
+	if pool := networks.GetSubnetPool(rd, structs.SubnetPoolID(v.ObjectID)); pool != nil {
+		return checkScopeReach(rd, pool, v)
+	}
+	return nil
 }
 
-// checkScopeReach keeps a project from passing on another one's address scope by sharing a subnet pool.
+// checkWithdrawal refuses to remove or narrow a share with all projects that is still needed.
+func checkWithdrawal(rd state.Reader, v *networks.Share) error {
+	if v.Target != networks.Everyone {
+		return nil
+	}
+	const refusal = "RBAC policy on object %s cannot be removed because other objects depend on it. Details: %s"
+	if v.Action == networks.AccessExternal {
+		if networks.GetNetwork(rd, structs.NetworkID(v.ObjectID)).IsDefault {
+			return conflict(networks.ReasonShareInUse, refusal, v.ObjectID,
+				"Default external networks must be shared to everyone.")
+		}
+		return nil
+	}
+	if networks.NeedsWildcard(rd, v) {
+		return conflict(networks.ReasonShareInUse, refusal, v.ObjectID,
+			"A project that uses it has no RBAC policy of its own.")
+	}
+	return nil
+}
+
+// checkScopeReach keeps anybody from passing on an address scope by sharing a subnet pool.
 // Routers would send from the target's subnets without translation.
 func checkScopeReach(rd state.Reader, pool *networks.SubnetPool, v *networks.Share) error {
 	scope := networks.GetAddressScope(rd, pool.ScopeID)
-	if v.ByAdmin || scope == nil || scope.ProjectID == pool.ProjectID ||
-		networks.ScopeSharing.Allows(rd, scope, v.Target) {
+	if scope == nil || networks.ScopeSharing.Allows(rd, scope, v.Target) {
 		return nil
 	}
 	return invalidInput("project %s has no access to address scope %s of the pool: its owner has to share that first",

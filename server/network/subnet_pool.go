@@ -56,6 +56,11 @@ func (s *Service) checkSubnetPool(rd state.Reader, caller policy.Caller, old, p 
 			"default_prefixlen=%d, max_prefixlen=%d (want them in this order, up to %d).", p.MinBits, p.DefaultBits,
 			p.MaxBits, longest)
 	}
+	if old != nil {
+		if err := mayChangePool(rd, caller, old); err != nil {
+			return err
+		}
+	}
 	if old != nil && old.ScopeID == p.ScopeID && len(networks.PrefixSet(p.Prefixes, old.Prefixes).Ranges()) == 0 {
 		return nil
 	}
@@ -74,6 +79,16 @@ func (s *Service) checkSubnetPool(rd state.Reader, caller policy.Caller, old, p 
 		}
 	}
 	return nil
+}
+
+// mayChangePool leaves the pools in an address scope to the scope's owner.
+func mayChangePool(rd state.Reader, caller policy.Caller, p *networks.SubnetPool) error {
+	scope := networks.GetAddressScope(rd, p.ScopeID)
+	if scope == nil || scope.ProjectID == caller.ProjectID || anyProject(caller) {
+		return nil
+	}
+	return invalid("IllegalSubnetPoolUpdate", "Illegal subnetpool update : subnetpool %s cannot be updated when "+
+		"associated with shared address scope %s.", p.ID, scope.ID)
 }
 
 // mayAddToScope refuses further addresses for a pool whose address scope the caller may not use. Routers would
@@ -107,7 +122,7 @@ func (s *Service) ChangePrefixes(ctx context.Context, caller policy.Caller, acti
 		if err != nil {
 			return nil, err
 		}
-		if err := checkPoolPrefixes(old, prefixes); err != nil {
+		if err := cmp.Or(mayChangePool(rd, caller, old), checkPoolPrefixes(old, prefixes)); err != nil {
 			return nil, err
 		}
 		p := *old

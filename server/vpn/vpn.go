@@ -137,7 +137,7 @@ func (s Service) Move(ctx context.Context, c policy.Caller, to netip.AddrPort) e
 			return errNoVPN
 		}
 		v, floating := *old, networks.GetFloatingIP(r, old.FloatingIPID)
-		if err := s.Network.FloatingIPs.Delete(ctx, c, floating.ID, nil); err != nil {
+		if err := s.Network.DeleteForwardedIP(ctx, c, floating.ID); err != nil {
 			return err
 		}
 		if err := s.forward(ctx, c, &v, floating.NetworkID, to); err != nil {
@@ -162,7 +162,7 @@ func (s Service) Delete(ctx context.Context, c policy.Caller) error {
 	for _, step := range []func() error{
 		func() error { return s.Compute.Delete(ctx, c, v.InstanceID) },
 		func() error { return authority.Revoke(ctx, s.Core, c, v.CertificateID) },
-		func() error { return n.FloatingIPs.Delete(ctx, c, v.FloatingIPID, nil) },
+		func() error { return n.DeleteForwardedIP(ctx, c, v.FloatingIPID) },
 		func() error { return errorOf(n.RemoveRoutes(ctx, c, v.RouterID, []networks.Route{v.Route})) },
 		func() error { // a port stays until its guest is gone, and would keep the group
 			return errorOf(n.Ports.Update(ctx, c, v.PortID, network.Change[networks.PortSpec]{

@@ -11,7 +11,7 @@ import (
 )
 
 // AddressScope is a set of subnet pools whose prefixes do not overlap. Routers do not translate addresses between
-// subnets of one scope.
+// subnets of one scope, and keep those of different scopes apart.
 type AddressScope struct {
 	structs.Meta
 	Resource

@@ -136,6 +136,10 @@ type RouterInterface struct {
 	NetworkID structs.NetworkID `codec:"n"`
 	MAC       string            `codec:"m"`
 	Addresses []netip.Prefix    `codec:"a"` // with the prefix length of the subnet
+	// Scope4 and Scope6 are the address scopes of the network. A router forwards only between interfaces of
+	// one scope. No scope counts as a scope of its own.
+	Scope4 structs.AddressScopeID `codec:"s4,omitempty"`
+	Scope6 structs.AddressScopeID `codec:"s6,omitempty"`
 }
 
 // RouterExternal is the gateway of a router.
@@ -431,7 +435,8 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	h := HostRouter{ID: v.ID, ProjectID: v.ProjectID, AdminDown: v.AdminDown, Routes: v.Routes,
 		Blackholes: v.Blackholes(b.r)}
 	for _, p := range RouterInterfaces(b.r, v.ID) {
-		h.Interfaces = append(h.Interfaces, RouterInterface{p.ID, p.NetworkID, p.MAC, b.prefixes(p)})
+		h.Interfaces = append(h.Interfaces, RouterInterface{p.ID, p.NetworkID, p.MAC, b.prefixes(p),
+			NetworkScope(b.r, p.NetworkID, 4), NetworkScope(b.r, p.NetworkID, 6)})
 	}
 	gateway := GatewayPort(b.r, v.ID)
 	if gateway == nil {

@@ -28,6 +28,7 @@ type sharing interface {
 	owner(r state.Reader, id string) (p structs.ProjectID, found bool)
 	admits(r state.Reader, id string, p structs.ProjectID) bool
 	implied(state.Reader) iter.Seq[*Share]
+	needsWildcard(r state.Reader, id string) bool
 	settle(tx *state.Txn, id string, lost structs.ProjectID, now structs.Time) error
 }
 
@@ -186,6 +187,21 @@ func (s *Sharing[T]) settle(tx *state.Txn, id string, lost structs.ProjectID, no
 func (s *Sharing[T]) strands(r state.Reader, v *T, lost structs.ProjectID) bool {
 	for p := range s.users(r, v) {
 		if p != "" && (lost == Everyone || lost == p) && !s.Allows(r, v, p) {
+			return true
+		}
+	}
+	return false
+}
+
+// NeedsWildcard reports whether a project uses the object of a share without a share that names that project.
+func NeedsWildcard(r state.Reader, v *Share) bool { return sharingOf(v).needsWildcard(r, v.ObjectID) }
+
+func (s *Sharing[T]) needsWildcard(r state.Reader, id string) bool {
+	v := s.table.Get(r, id)
+	for p := range s.users(r, v) {
+		// For a QoS policy, Neutron also counts the uses by its owner.
+		exempt := p == "" || (p == resourceOf(v).ProjectID && s.kind != "qos_policy")
+		if !exempt && storedShare(r, id, s.action, p) == nil {
 			return true
 		}
 	}

@@ -72,6 +72,7 @@ func TestPortForwardings(t *testing.T) {
 	require.Empty(t, c.get(member, second+"/port_forwardings?id="+id).list("port_forwardings"))
 
 	one := f + "/port_forwardings/" + id
+	c.delete(member, f).refused(409, "FipInUseByPortForwarding")
 	changed := c.put(member, one, `{"port_forwarding": {"external_port_range": "80:89"}}`).want(200)
 	require.Nil(t, changed.json("port_forwarding")["external_port"])
 	c.delete(member, one).want(204)

@@ -73,7 +73,10 @@ func TestSharedNetwork(t *testing.T) {
 	all := c.onlyShare("target_tenant=*")
 	c.delete(member, share).want(204)
 	c.delete(admin, all).refused(409, "RbacPolicyInUse")
-	c.put(admin, all, `{"rbac_policy": {"target_tenant": "p2"}}`).want(200)
+	const narrow = `{"rbac_policy": {"target_tenant": "p2"}}`
+	c.put(admin, all, narrow).refused(409, "RbacPolicyInUse")
+	c.delete(other, "/ports/"+port).want(204)
+	c.put(admin, all, narrow).want(200)
 	c.get(third, "/networks/"+n).want(404)
 	c.put(admin, "/networks/"+n, `{"network": {"shared": true}}`).want(200)
 	require.NotEqual(t, all, c.onlyShare("target_tenant=*"))
@@ -82,7 +85,6 @@ func TestSharedNetwork(t *testing.T) {
 	c.share(admin, "network", n, "shared", "*")
 	require.Equal(t, true, c.value(member, "network", n, "shared"))
 
-	c.delete(other, "/ports/"+port).want(204)
 	c.delete(member, "/networks/"+n).want(204)
 	require.Empty(t, c.get(admin, "/rbac-policies").list("rbac_policies"))
 	require.Zero(t, networks.QuotaUsage(c.core.Stale(), "p1")[networks.QuotaShare])
@@ -163,4 +165,39 @@ func TestSharedGroups(t *testing.T) {
 	c.delete(member, "/security-groups/"+group).want(204)
 	c.delete(member, "/address-groups/"+addresses).want(204)
 	require.Empty(t, c.get(admin, "/rbac-policies").list("rbac_policies"))
+}
+
+func TestWildcardStaysWhileItIsNeeded(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	public, _ := c.external()
+	c.put(admin, "/networks/"+public, `{"network": {"is_default": true}}`).want(200)
+	open := c.onlyShare("action=access_as_external&object_id=" + public)
+	const narrow = `{"rbac_policy": {"target_tenant": "p2"}}`
+	c.delete(admin, open).refused(409, "RbacPolicyInUse")
+	c.put(admin, open, narrow).refused(409, "RbacPolicyInUse")
+
+	policy := c.post(admin, "/qos/policies", `{"policy": {"name": "slow", "project_id": "p1", "shared": true}}`).
+		want(201).json("policy")["id"].(string)
+	const private = `{"policy": {"shared": false}}`
+	for _, user := range []string{member, other} {
+		n := c.make(user, "network", `"qos_policy_id": "`+policy+`"`)
+		c.put(admin, "/qos/policies/"+policy, private).refused(409, "RbacPolicyInUse")
+		c.put(admin, c.onlyShare("object_id="+policy), narrow).refused(409, "RbacPolicyInUse")
+		c.delete(user, "/networks/"+n).want(204)
+	}
+	c.put(admin, "/qos/policies/"+policy, private).want(200)
+}
+
+func TestPortKeepsTheFloatingIPOfAnotherProject(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	public, _ := c.external()
+	n, subnet := c.network(member, "blue")
+	r := c.make(member, "router", `"external_gateway_info": {"network_id": "`+public+`"}`)
+	c.put(member, "/routers/"+r+"/add_router_interface", `{"subnet_id": "`+subnet+`"}`).want(200)
+	port := c.make(member, "port", `"network_id": "`+n+`"`)
+	c.make(admin, "floatingip", `"project_id": "p2", "floating_network_id": "`+public+`", "port_id": "`+port+`"`)
+	c.delete(member, "/ports/"+port).refused(409, "FipAssociated")
+	c.delete(admin, "/ports/"+port).want(204)
 }

@@ -114,15 +114,18 @@ func TestPoolsInAScope(t *testing.T) {
 		string(c.put(member, path+"/onboard_network_subnets", `{"network_id": "`+n+`"}`).want(200).body))
 	require.Equal(t, scope, c.value(member, "network", n, "ipv4_address_scope"))
 	require.Nil(t, c.value(member, "network", n, "ipv6_address_scope"))
+	c.put(member, path+"/add_prefixes", `{"prefixes": ["10.0.1.0/24"]}`).refused(400, "IllegalSubnetPoolUpdate")
 	require.JSONEq(t, `{"prefixes": ["10.0.0.0/22"]}`,
-		string(c.put(member, path+"/add_prefixes", `{"prefixes": ["10.0.1.0/24"]}`).body))
+		string(c.put(admin, path+"/add_prefixes", `{"prefixes": ["10.0.1.0/24"]}`).body))
 	require.JSONEq(t, `{"prefixes": ["10.0.0.0/23", "10.0.3.0/24"]}`,
-		string(c.put(member, path+"/remove_prefixes", `{"prefixes": ["10.0.2.0/24"]}`).body))
+		string(c.put(admin, path+"/remove_prefixes", `{"prefixes": ["10.0.2.0/24"]}`).body))
 
 	const private = `{"address_scope": {"shared": false}}`
-	c.put(admin, "/address-scopes/"+scope, private).refused(409, "InvalidSharedSetting")
+	c.put(admin, "/address-scopes/"+scope, private).refused(400, "AddressScopeUpdateError")
+	wildcard := c.onlyShare("object_id=" + scope)
+	c.delete(admin, wildcard).refused(409, "RbacPolicyInUse")
 	share := c.share(admin, "address_scope", scope, "shared", "p1")
-	c.put(admin, "/address-scopes/"+scope, private).want(200)
+	c.delete(admin, wildcard).want(204)
 	require.Empty(t, c.get(other, "/address-scopes").list("address_scopes"))
 	c.delete(admin, share).refused(409, "RbacPolicyInUse")
 	c.delete(member, "/networks/"+n).want(204)
@@ -132,7 +135,7 @@ func TestPoolsInAScope(t *testing.T) {
 }
 
 // The prefixes of a scope are the addresses that routers send from without translation.
-func TestPoolGrowsOnlyWithAccessToItsScope(t *testing.T) {
+func TestOnlyTheOwnerOfAScopeChangesItsPools(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
 	scope := c.make(admin, "address_scope", `"name": "corp", "ip_version": 4`)
@@ -142,13 +145,17 @@ func TestPoolGrowsOnlyWithAccessToItsScope(t *testing.T) {
 	path, more := "/subnetpools/"+pool, `{"prefixes": ["10.64.0.0/15"]}`
 	c.refuses(nil, []string{
 		`member PUT ` + path + `/add_prefixes 404 AddressScopeNotFound ` + more,
-		`member PUT ` + path + ` 404 AddressScopeNotFound {"subnetpool": ` + more + `}`,
+		`member PUT ` + path + ` 400 IllegalSubnetPoolUpdate {"subnetpool": ` + more + `}`,
 		`member PUT ` + path + `/onboard_network_subnets 404 AddressScopeNotFound {"network_id": "` + n + `"}`,
 	})
-	c.put(member, path, `{"subnetpool": {"name": "mine"}}`).want(200)
-	c.put(member, path+"/remove_prefixes", `{"prefixes": ["10.64.0.0/24"]}`).want(200)
-	c.share(admin, "address_scope", scope, "shared", "p1")
-	c.put(member, path+"/add_prefixes", more).want(200)
+	c.post(admin, "/rbac-policies", shareBody("subnetpool", pool, "shared", "p2")).refused(400, "InvalidInput")
+	for _, project := range []string{"p1", "p2"} {
+		c.share(admin, "address_scope", scope, "shared", project)
+	}
+	c.share(admin, "subnetpool", pool, "shared", "p2")
+	c.put(member, path, `{"subnetpool": {"address_scope_id": null}}`).refused(400, "IllegalSubnetPoolUpdate")
+	c.put(member, path+"/add_prefixes", more).refused(400, "IllegalSubnetPoolUpdate")
+	c.put(admin, path+"/add_prefixes", more).want(200)
 }
 
 func TestPrefixesOfAScopeAreBounded(t *testing.T) {

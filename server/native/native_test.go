@@ -191,8 +191,8 @@ func TestAccess(t *testing.T) {
 		{"/volumes", 401, 200, 200}, {"/volumes?all_projects", 401, 403, 200},
 		{"/volumes/own", 401, 200, 200}, {"/volumes/foreign", 401, 404, 200},
 		{"/instances?foo=1", 401, 400, 400}, {"/instances?index=x", 401, 400, 400},
-		{"/instances?index=1&wait=soon", 401, 400, 400}, {"/nosuch", 404, 404, 404}, {"/metrics", 200, 200, 200},
-		{"/metrics/targets", 200, 200, 200}, {"/metrics/hosts/node1", 200, 200, 200},
+		{"/instances?index=1&wait=soon", 401, 400, 400}, {"/nosuch", 404, 404, 404}, {"/metrics", 401, 403, 200},
+		{"/metrics/targets", 401, 403, 200}, {"/metrics/hosts/node1", 401, 403, 200},
 	}
 	for _, c := range cases {
 		for token, want := range map[string]int{"": c.none, "p1": c.user, "admin": c.admin} {

@@ -24,6 +24,8 @@ type CloudRestore struct {
 	Instances int    `json:"instances"`
 	Files     int    `json:"files"`   // of images and objects, which the servers lacked
 	Missing   int    `json:"missing"` // such files that the backup lacks, or has with damage
+	// KeptState is as in StateRestore.
+	KeptState string `json:"kept_state"`
 	// Running counts the operations that ran at the time of the backup. Most of them have failed.
 	Running int `json:"running_operations"`
 	// Damaged describes up to 100 backups and files that the restore has passed over.

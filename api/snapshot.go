@@ -33,12 +33,14 @@ type RestoreOptions struct {
 	AllowRunning      bool // the snapshot has running operations
 	AllowOtherCluster bool // it replaces the instances of another cluster
 	AllowAuthority    bool // it takes the authoritative region of a federation back
+	AllowNoReturn     bool // the servers cannot keep the present state
 }
 
 func (o RestoreOptions) query() url.Values {
 	query := url.Values{}
 	for name, set := range map[string]bool{"force": o.Force, "allow_running": o.AllowRunning,
-		"allow_other_cluster": o.AllowOtherCluster, "allow_authority": o.AllowAuthority} {
+		"allow_other_cluster": o.AllowOtherCluster, "allow_authority": o.AllowAuthority,
+		"allow_no_return": o.AllowNoReturn} {
 		if set {
 			query.Set(name, "true")
 		}
@@ -49,15 +51,25 @@ func (o RestoreOptions) query() url.Values {
 // RestoreSnapshotWith is RestoreSnapshot with a choice of risks.
 func (c *Client) RestoreSnapshotWith(ctx context.Context, snapshot []byte, passphrase string,
 	o RestoreOptions) (uint64, error) {
+	r, err := c.RestoreState(ctx, snapshot, passphrase, o)
+	return r.Index, err
+}
+
+// StateRestore is the result of a restore of the state.
+type StateRestore struct {
+	Index uint64 `json:"index"` // of the restored state
+	// KeptState is the id under which the servers keep the replaced state. It is "" if they could not.
+	KeptState string `json:"kept_state"`
+}
+
+// RestoreState is RestoreSnapshotWith with the whole result.
+func (c *Client) RestoreState(ctx context.Context, snapshot []byte, passphrase string,
+	o RestoreOptions) (r StateRestore, err error) {
 	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodPut, snapshotPath, o.query(), snapshot)
-	if err != nil {
-		return 0, err
+	if err == nil {
+		err = decode(response, &r)
 	}
-	var result struct {
-		Index uint64 `json:"index"`
-	}
-	err = decode(response, &result)
-	return result.Index, err
+	return r, err
 }
 
 func (c *Client) withPassphrase(passphrase string) *Client {

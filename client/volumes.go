@@ -114,7 +114,9 @@ func (h *Host) watchVolumes(ctx context.Context, addr string, session volumes.Ho
 			return err
 		}
 		if h.volumes.Apply(&b); b.All {
-			h.volumes.Compare(ctx)
+			report := &volumes.ReportRequest{HostSession: session, Unknown: new(h.volumes.Compare(ctx))}
+			// Delivery fails when the session has ended. The next one reports again.
+			_ = deliver(ctx, h, "Volume.Report", report)
 		}
 	}
 }

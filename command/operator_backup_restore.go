@@ -79,7 +79,7 @@ func (c *cloudRestore) run(ctx context.Context, s *session, _ []string) error {
 			count(r.Running, "running operation"))
 	}
 	s.notef("Users and passwords are those of the backup: log in again.")
-	s.notef(takeOverNote)
+	noteRestored(s, r.KeptState)
 	return s.print(r, func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored the cloud of %s with %s, and wrote %s of images and objects.\n",
 			moment(r.CreatedAt.Time), count(r.Instances, "instance"), count(r.Files, "file"))

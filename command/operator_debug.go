@@ -28,6 +28,11 @@ func init() {
 }
 
 func runOperatorDebug(ctx context.Context, s *session, args []string) error {
+	if len(args) > 0 {
+		if err := debugFile.checkReplace(args[0]); err != nil {
+			return err
+		}
+	}
 	client, err := s.native(ctx)
 	if err != nil {
 		return err

@@ -47,6 +47,9 @@ func init() {
 					_, err = s.Out.Write(data)
 					return err
 				}
+				if err := pick(args[0] == "stacks", stacksFile, profileFile).checkReplace(path); err != nil {
+					return err
+				}
 				if err := secretfile.Write(path, data); err != nil {
 					return err
 				}

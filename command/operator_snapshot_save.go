@@ -1,7 +1,10 @@
 package command
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"os"
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
@@ -16,8 +19,9 @@ func init() {
 		return &definition{
 			name: "operator snapshot save", usage: "[options] FILE",
 			synopsis: "Save the cluster's state to a file", agent: true, min: 1, max: 1,
-			prose: "Saves the state with all acknowledged changes, through any server. FILE is replaced only " +
-				"after the checksum was verified. It also has the servers' keys, and is encrypted with the " +
+			prose: "Saves the state with all acknowledged changes, through any server. If FILE is a snapshot, " +
+				"that is kept as FILE.previous; any other file is refused. The new one also has the servers' keys, " +
+				"and is encrypted with the " +
 				"passphrase. Images, objects and the disks of guests are not included: `kilonova backup policy set " +
 				"-all-projects` has these too. For administrators.",
 			flags: p.register,
@@ -36,6 +40,9 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 	if sameFile(path, p.file) {
 		return usagef("%s has the passphrase (want another FILE for the snapshot)", path)
 	}
+	if err := cmp.Or(snapshotFile.checkReplace(path), snapshotFile.checkReplace(path+previousSuffix)); err != nil {
+		return err
+	}
 	client, err := s.native(ctx)
 	if err != nil {
 		return err
@@ -48,6 +55,9 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 	if err != nil {
 		return err
 	}
+	if err := keepPrevious(path); err != nil {
+		return err
+	}
 	if err := secretfile.Write(path, data); err != nil {
 		return err
 	}
@@ -57,6 +67,24 @@ func saveSnapshot(ctx context.Context, s *session, path string, p passphraseFlag
 			count(f.Running, "running operation"))
 	}
 	return nil
+}
+
+const previousSuffix = ".previous"
+
+// keepPrevious copies the snapshot at path, which stays in place until its successor is written. A damaged one must
+// not replace the whole one before it.
+func keepPrevious(path string) error {
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := backup.Parse(data); err != nil {
+		return nil
+	}
+	return secretfile.Write(path+previousSuffix, data)
 }
 
 func sameFile(a, b string) bool {

@@ -2,10 +2,6 @@ package command
 
 import "context"
 
-// takeOverNote follows each restore of the state.
-const takeOverNote = "The cloud makes no backups, and deletes nothing in buckets and shared stores, until you run " +
-	"`kilonova operator take-over`."
-
 func init() {
 	register(func() *definition {
 		return &definition{

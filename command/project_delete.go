@@ -31,11 +31,10 @@ func projectDelete() *definition {
 	c := &projectDeletion{}
 	return projectResource.command(definition{name: "delete", usage: "[options] ID|NAME...",
 		synopsis: "Delete projects", min: 1, max: -1, flags: c.flags,
-		prose: "Deletes projects in all regions with their jobs, certificates, load balancers, routers and " +
-			"floating IPs, and the " +
-			"networks and security groups that no instance uses; for administrators. It prints what goes and what " +
-			"stays. It refuses if the project has instances, volumes or objects in any region, or if a region does " +
-			"not answer. There is no confirmation.\n\n" +
+		prose: "Deletes projects in all regions, with their unused networks and security groups; for " +
+			"administrators. All else stays until a purge, such as secrets, jobs, routers and floating IPs. It prints " +
+			"what goes and what stays. It refuses if the project has instances, volumes or objects in any region, or " +
+			"if a region does not answer. There is no confirmation.\n\n" +
 			"With -purge it disables the project, deletes all its resources and data, and then the project. Repeat " +
 			"the command after an interruption. It also takes the id of a project that is deleted already."}, c.run)
 }
@@ -43,7 +42,7 @@ func projectDelete() *definition {
 func (c *projectDeletion) flags(set *flag.FlagSet) {
 	set.BoolVar(&c.purge, "purge", false, "Also delete its instances, volumes, backups, images, buckets and all else")
 	set.BoolVar(&c.keep, "keep-resources", false, "Delete a project that has instances, volumes or objects. They "+
-		"stay, and the instances keep running without routers and floating IPs")
+		"stay, and the instances keep running")
 	set.BoolVar(&c.skipRegions, "skip-unreachable", false, "Go on without the regions that do not answer. They "+
 		"delete the project when they return, and keep its instances and data")
 	set.BoolVar(&c.force, "force", false, "The same as -keep-resources and -skip-unreachable")
@@ -82,6 +81,10 @@ func (c *projectDeletion) deleteProject(ctx context.Context, q *request, project
 		refusal = projectResource.remove(ctx, q.in, project)
 	}
 	q.noteOwned("The project has:", owned, refusal)
+	stays := func(g api.ResourceGroup) bool { return g.Fate == api.FateStays }
+	if refusal == nil && slices.ContainsFunc(owned.Groups, stays) {
+		q.notef("To delete what stays, run `kilonova project delete -purge %s`.", printable(project.text("id")))
+	}
 	return refusal
 }
 

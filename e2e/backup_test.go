@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -142,7 +143,8 @@ func TestGuideBackupAndRestore(t *testing.T) {
 		require.ErrorContains(t, err, "checksum does not match")
 	}
 	require.Contains(t, g.run(follower, "kilonova instance list"), "forgotten")
-	g.next(follower) // save the present state
+	_, err := g.try(follower, "echo notes >notes; kilonova operator snapshot save -passphrase-file passphrase notes")
+	require.ErrorContains(t, err, "is not a snapshot")
 	g.next(follower) // restore
 	require.NotContains(t, g.run(follower, "kilonova instance list"), "forgotten")
 	g.awaitRegistrations(2)
@@ -166,6 +168,30 @@ func TestGuideBackupAndRestore(t *testing.T) {
 	g.awaitRegistrations(3)
 	g.run(fresh, "kilonova instance stop kept")
 	g.boot(fresh, "on-new-servers")
+}
+
+func TestRestoreCanBeUndone(t *testing.T) {
+	t.Parallel()
+	g := newGuide(t, "Backup and restore")
+	first, second := g.servers[0], g.servers[1]
+	const snapshot = "KILONOVA_PASSPHRASE='a long passphrase' kilonova operator snapshot "
+	g.await(first, "test $(kilonova operator root-key status | grep -c ' 1-') = 3")
+	g.run(first, snapshot+"save old; cp old first; "+snapshot+"save old; cmp first old.previous")
+	g.run(first, `kilonova volume create -size 1 later; echo value | kilonova secret put later
+		head -c 1048576 /dev/urandom >later.raw; kilonova image create later later.raw`)
+	undo := regexp.MustCompile("`(kilonova operator snapshot restore -kept .*)`").FindStringSubmatch(
+		g.run(first, snapshot+"restore old"))[1]
+	g.await(first, "kilonova operator unknown-data list >list; grep -w volume list; test $(grep -c images@ list) -ge 2")
+	g.await(first, "kilonova status | grep 'does not name'")
+
+	g.await(second, undo)
+	g.await(second, "kilonova secret list | grep later; kilonova volume status later | grep -w available")
+	g.await(second, "test $(kilonova operator unknown-data list -json) = []")
+
+	g.await(first, snapshot+"restore old")
+	const volume = "kilonova operator unknown-data list | awk '$2 == \"volume\" { print $1 }'"
+	g.await(first, "kilonova operator unknown-data delete $("+volume+")")
+	g.run(first, "test -z \"$("+volume+")\"")
 }
 
 func TestGuideLostQuorum(t *testing.T) {

@@ -98,6 +98,13 @@ func TestAnswersOfAgentsMatchOpenAPI(t *testing.T) {
 		request := api.CloudRestoreRequest{Replace: true}
 		return second(d.client.RestoreCloud(ctx, request, api.RestoreOptions{Force: true}))
 	})
+	d.until("the return to a kept state", func(ctx context.Context) error {
+		kept, err := d.client.KeptStates(ctx)
+		if err != nil {
+			return err
+		}
+		return second(d.client.RestoreKeptState(ctx, kept[0].ID, api.RestoreOptions{Force: true}))
+	})
 	for _, id := range openapitest.NeedAgents {
 		require.NotContains(t, d.checker.WithoutSuccess(), id)
 	}

@@ -196,7 +196,7 @@ func TestRestoreAndDeletionSpareAnotherRegion(t *testing.T) {
 	c.do("alice", "job status web", "")
 	require.ErrorContains(t, second(c.try("demo", "instance list", "")), "401")
 	c.do("admin", "region follow", "")
-	c.waitLog("project=" + c.vars["project"] + " kind=router fate=deleted")
+	c.waitLog("project=" + c.vars["project"] + " kind=router fate=stays")
 	require.Regexp(t, `RegionTwo +instance +1 +stays`, c.do("admin", "project resources $project", ""))
 	c.do("admin", "project delete -purge $project", "")
 	require.Empty(t, tablesExcept(c.tablesWith("RegionTwo", "project"), auditTables))

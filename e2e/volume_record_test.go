@@ -40,7 +40,7 @@ func TestBackupRecordsOutliveARestore(t *testing.T) {
 	g.run(first, "kilonova operator snapshot restore -passphrase-file passphrase saved")
 	g.run(first, files+" -exec touch -d '2 hours ago' {} +")
 	first.restart() // its first repair comes at once
-	g.await(first, `grep '"keep_until":"2' /var/lib/kilonova/server/images/era.json`)
+	g.await(first, "grep unknown /var/lib/kilonova/server/images/era.json")
 	available("0")
 	require.Equal(t, stored, g.run(first, files+" | sort"))
 

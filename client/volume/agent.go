@@ -13,6 +13,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/backup"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -361,19 +362,21 @@ func (a *Agent) store(name string) (Store, error) {
 }
 
 // Compare compares the stores with the assignments, which must be complete. It reports the copies that are
-// missing, as on a new disk, and logs the volumes that the cluster does not know.
-func (a *Agent) Compare(ctx context.Context) {
+// missing, as on a new disk, and returns the volumes that the cluster does not know.
+func (a *Agent) Compare(ctx context.Context) []backups.UnknownCopy {
+	unknown := []backups.UnknownCopy{}
 	for name, s := range a.stores {
 		if a.Replicator(name) == nil {
 			continue // a shared store has no copies
 		}
 		if found, err := s.List(ctx); err == nil { // Facts reports a store that does not work
-			a.compare(name, found)
+			unknown = append(unknown, a.compare(name, found)...)
 		}
 	}
+	return unknown
 }
 
-func (a *Agent) compare(store string, found []Found) {
+func (a *Agent) compare(store string, found []Found) (unknown []backups.UnknownCopy) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	has := map[structs.VolumeID]bool{}
@@ -381,6 +384,8 @@ func (a *Agent) compare(store string, found []Found) {
 		if has[f.ID] = f.SizeGiB > 0; has[f.ID] && a.entry(f.ID, store) == nil {
 			a.cfg.Logger.Warn("keeping the data of a volume that the cluster does not know", "store", store,
 				"volume_id", f.ID)
+			unknown = append(unknown,
+				backups.UnknownCopy{Store: store, VolumeID: f.ID, Generation: f.Generation, SizeGiB: f.SizeGiB})
 		}
 	}
 	for id := range a.volumes {
@@ -392,4 +397,5 @@ func (a *Agent) compare(store string, found []Found) {
 		a.cfg.Logger.Error("the copy of a volume is missing; is the store's disk mounted?", "volume_id", id)
 		a.queue(volumes.Outcome{VolumeID: id, Generation: as.Generation, Missing: true})
 	}
+	return unknown
 }

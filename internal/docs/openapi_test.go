@@ -195,6 +195,7 @@ var parameterTexts = map[string]string{
 	"active":              "Only those that are running.",
 	"all_projects":        "Those of all projects; for administrators.",
 	"allow_authority":     "Accept that the authoritative region goes back.",
+	"allow_no_return":     "Accept that the servers cannot keep the present state.",
 	"allow_other_cluster": "Accept that the state of another cluster replaces instances.",
 	"allow_running":       "Accept that the saved state has running operations.",
 	"by":                  "What fails together. The default is a host.",

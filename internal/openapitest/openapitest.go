@@ -27,8 +27,8 @@ import (
 // NeedAgents has the routes with an answer in JSON that succeed only between real agents, which e2e starts.
 // server/tests/walk checks the others.
 var NeedAgents = []string{"adoptOrphan", "bootstrap", "copyImage", "followAuthority", "getRollout", "joinRegions",
-	"listImportChunks", "promoteDeployment", "promoteRegion", "resetPassword", "restoreCloud", "restoreSnapshot",
-	"resumeDeployment", "runRollout", "setRegionURL"}
+	"listImportChunks", "promoteDeployment", "promoteRegion", "resetPassword", "restoreCloud", "restoreKeptState",
+	"restoreSnapshot", "resumeDeployment", "runRollout", "setRegionURL"}
 
 const jsonType = "application/json"
 

@@ -23,6 +23,9 @@ func Missing(r state.Reader, s *Store) []string {
 			wanted[i.SHA512] = i.OnServers() || images.ImageWithBytes(r, i.SHA512) != nil
 		}
 	}
+	for kept := range backups.KeptStates(r) {
+		wanted[kept.SHA512] = true
+	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(wanted)), func(sha string) bool {
 		return !wanted[sha] || !valid(sha) || s.Has(sha)
 	})
@@ -58,9 +61,13 @@ func UnneededSince(r state.Reader, now time.Time, minAge time.Duration) time.Tim
 
 // needed returns a function that reports whether the servers must keep a blob. They must if an
 // image refers to it, or if a host has an instance that was created from it: the instance's disk is
-// an overlay on the image, and the host may have to fetch the image again after it was deleted.
+// an overlay on the image, and the host may have to fetch the image again after it was deleted. They also keep
+// the states that restores have replaced.
 func (s *Store) needed(r state.Reader) func(sha string) bool {
 	inUse := s.baseImages(r)
+	for kept := range backups.KeptStates(r) {
+		inUse[kept.SHA512] = true
+	}
 	return func(sha string) bool { return images.ImageWithBytes(r, sha) != nil || inUse[sha] }
 }
 

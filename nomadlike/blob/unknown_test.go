@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -8,8 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
@@ -59,24 +66,33 @@ func TestRestoreKeepsUnknownBlobs(t *testing.T) {
 	require.True(t, s.Has(later))
 }
 
-func TestUnknownBlobsExpire(t *testing.T) {
+func TestUnknownBlobsStayUntilTheyAreDeleted(t *testing.T) {
 	t.Parallel()
-	var u Unknown
-	now, restored := time.Now(), history("c", 100)
-	require.True(t, u.Keeps(restored, "x"), "before the first look")
-	file := u.Observe(history("c", 0), nil, now)
-	require.False(t, u.Keeps(history("c", 0), "x"))
-	require.True(t, u.Keeps(restored, "x"), "a restore in the middle of a sweep")
-
-	for name, c := range map[string]struct {
-		state state.Reader
-		file  []byte
-	}{"restored": {restored, file}, "restored on new disks": {restored, nil},
-		"a new cluster that waits for its restore": {history("new", 0), file}} {
-		noted := u.Observe(c.state, c.file, now)
-		require.Nil(t, u.Observe(c.state, noted, now.Add(KeepUnknown-time.Minute)), name)
-		require.True(t, u.Keeps(c.state, "x"), name)
-		require.Nil(t, u.Observe(c.state, noted, now.Add(KeepUnknown)), name)
-		require.False(t, u.Keeps(c.state, "x"), name)
+	m, s := fsmtest.New(), open(t)
+	require.NoError(t, fsmtest.Propose(m, settings.FormatRaise,
+		&settings.FormatRaiseRequest{Format: fsm.FormatKeeping}))
+	s.Unknown().ID = "images@s"
+	collect := func() []string {
+		removed, err := CollectUnneeded(m.Store.Snapshot(), s, -time.Hour, nil)
+		require.NoError(t, err)
+		require.NoError(t, s.Unknown().Report(t.Context(), m, m.Store.Snapshot()))
+		return removed
 	}
+	unknown := put(t, s, []byte("later"))
+	require.NoError(t, fsmtest.Propose(m, restore.Recovered, &fsm.None{}))
+	require.Empty(t, collect())
+	record := backups.GetUnknown(m.Store.Snapshot(), "images@s")
+	require.Equal(t, []int64{1, 5}, []int64{int64(record.Files), record.Bytes})
+	left := put(t, s, []byte("of a failed upload after the restore"))
+	require.Equal(t, []string{left}, collect())
+
+	// Release 0.2.0 has noted only a time.
+	old := fmt.Sprintf(`{"era": %q, "keep_until": "2020-01-01T00:00:00Z"}`, objects.Era(m.Store.Snapshot()))
+	require.NoError(t, os.WriteFile(filepath.Join(s.dir, EraFile), []byte(old), 0o600))
+	require.Empty(t, collect())
+
+	require.NoError(t, fsmtest.Propose(m, volumes.DeleteUnknown, &backups.IDRequest{ID: "images@s"}))
+	require.True(t, s.Unknown().Outdated(m.Store.Snapshot()))
+	require.Equal(t, []string{unknown}, collect())
+	require.Nil(t, backups.GetUnknown(m.Store.Snapshot(), "images@s"))
 }

@@ -154,8 +154,15 @@ func assignments(r state.Reader, host structs.HostID, ids []structs.VolumeID, al
 	return b
 }
 
-// volumeReport is Volume.Report. It writes nothing if the report only repeats the host's stores.
+// volumeReport is Volume.Report. It writes nothing if the report only repeats the host's stores, or says
+// again that it has no unknown volume.
 func (s *Server) volumeReport(ctx context.Context, req *volumes.ReportRequest) (*structs.Ack, error) {
+	if len(req.Outcomes) == 0 && req.Stores == nil && req.Unknown != nil && len(*req.Unknown) == 0 {
+		r, err := s.Read(ctx)
+		if err != nil || len(volumes.UnknownOn(r, req.HostID)) == 0 {
+			return &structs.Ack{}, err
+		}
+	}
 	if len(req.Outcomes) == 0 && req.Stores != nil {
 		r, err := s.Read(ctx)
 		if err != nil {

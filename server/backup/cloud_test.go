@@ -103,6 +103,8 @@ func (c *cloud) cloudChunks() []string {
 
 func acceptState(*statefile.Info, []byte) error { return nil }
 
+func keepNothing() (string, error) { return "", nil }
+
 func TestCloudComesBackFromItsTarget(t *testing.T) {
 	c := newWholeCloud(t)
 	large := bytes.Repeat([]byte("large"), 1<<20)
@@ -117,16 +119,16 @@ func TestCloudComesBackFromItsTarget(t *testing.T) {
 	_, _, err := c.restore(root, first.ID, api.BackupRestoreRequest{Name: "x"})
 	requireKind(t, structs.KindInvalid, "operator backup restore", err)
 
-	_, err = c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, acceptState)
+	_, err = c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, acceptState, keepNothing)
 	requireKind(t, structs.KindConflict, "-replace", err)
 
 	fresh := cloudAt(t, target.Options{Name: "store", Dir: c.dir})
 	_, err = fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, func(*statefile.Info, []byte) error {
 		return context.Canceled
-	})
+	}, keepNothing)
 	require.ErrorIs(t, err, context.Canceled)
 	at := api.Time{Time: first.CreatedAt.Time()}
-	r, err := fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{At: at}, acceptState)
+	r, err := fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{At: at}, acceptState, keepNothing)
 	require.NoError(t, err)
 	require.Equal(t, string(first.ID), r.BackupID)
 	require.Equal(t, 3, r.Files)
@@ -162,9 +164,10 @@ func TestCloudGoesOnWithoutLostAndDamagedFiles(t *testing.T) {
 
 	slices.SortFunc(before, func(a, b string) int { return int(sizeOf(t, a) - sizeOf(t, b)) })
 	require.NoError(t, os.WriteFile(before[2], []byte("rot"), 0o600)) // after the keys and the object: the image
-	_, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{Replace: true}, acceptState)
+	_, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{Replace: true}, acceptState, keepNothing)
 	requireKind(t, structs.KindConflict, "-allow-damaged", err)
-	r, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{Replace: true, AllowDamaged: true}, acceptState)
+	r, err := c.RestoreCloud(c.ctx, &api.CloudRestoreRequest{Replace: true, AllowDamaged: true}, acceptState,
+		keepNothing)
 	require.NoError(t, err)
 	require.Equal(t, 2, r.Missing)
 	c.requireObject(kept, []byte("kept"))
@@ -197,7 +200,7 @@ func TestEmptyCloudRestoresAllThatIsWhole(t *testing.T) {
 	r, err := fresh.RestoreCloud(c.ctx, &api.CloudRestoreRequest{}, func(info *statefile.Info, _ []byte) error {
 		require.Zero(t, info.Running)
 		return nil
-	})
+	}, keepNothing)
 	require.NoError(t, err)
 	require.Equal(t, string(wanted.ID), r.BackupID)
 	require.Equal(t, 1, r.Running)

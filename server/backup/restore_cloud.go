@@ -24,9 +24,9 @@ import (
 
 // RestoreCloud replaces the state with that in a backup, and brings back the images and objects that it names. The
 // caller must be entitled to that. check may refuse the state; it is called before the data is written, and again
-// before the state is.
+// before the state is. keep then returns the id under which it has kept the present state, or refuses too.
 func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest,
-	check func(info *statefile.Info, state []byte) error) (*api.CloudRestore, error) {
+	check func(info *statefile.Info, state []byte) error, keep func() (string, error)) (*api.CloudRestore, error) {
 	var snapshot []byte
 	found, skipped, err := s.findCloud(ctx, req, func(b target.CloudBackup) (err error) {
 		snapshot, err = b.Folder.ReadState(ctx, b.Manifest)
@@ -67,6 +67,10 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	if err := check(&info, snapshot); err != nil {
 		return nil, err
 	}
+	kept, err := keep()
+	if err != nil {
+		return nil, err
+	}
 	index, err := s.core.Restore(ctx, snapshot)
 	if err != nil {
 		return nil, err
@@ -90,7 +94,7 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	}
 	return &api.CloudRestore{BackupID: m.ID, CreatedAt: api.Time{Time: m.CreatedAt}, Index: index,
 		Instances: info.Instances, Files: r.written, Missing: len(r.damaged) + len(m.Cloud.Lost), Running: running,
-		Damaged: skipped[:min(len(skipped), maxDamagedShown)]}, nil
+		KeptState: kept, Damaged: skipped[:min(len(skipped), maxDamagedShown)]}, nil
 }
 
 const maxDamagedShown = 100

@@ -213,6 +213,7 @@ func TestDatesInTheFutureStopNoBackups(t *testing.T) {
 	require.True(t, c.standing(alice).Pending)
 	c.round()
 	second := c.complete(id, "second")
+	c.compute.Now = c.core.Clock
 	c.boot()
 	require.Empty(t, c.round())
 	require.Equal(t, ids{second, first}, c.available(id))

@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/owners"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -311,13 +312,15 @@ func TestGuestThatIsOffSurvivesTheRebootOfItsHost(t *testing.T) {
 	})
 }
 
-func TestJobsGoWithTheirProject(t *testing.T) {
+func TestJobsGoWithThePurgeOfTheirProject(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		propose(c, identities.IdentityUpsert, &identities.IdentityUpsertRequest{
 			Domains:  []identities.Domain{{ID: "d", Name: "d"}},
 			Projects: []identities.Project{{ID: "p", Name: "p", DomainID: "d"}}})
 		c.run(shopOf(1))
 		propose(c, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: "p"})
+		c.requireStates(available)
+		propose(c, owners.Purge, &owners.PurgeRequest{ProjectID: "p"})
 		require.Nil(t, jobs.Get(c.core.Stale(), shop))
 		require.Empty(t, c.slots())
 		c.requireQuiet()

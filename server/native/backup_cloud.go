@@ -12,12 +12,9 @@ func (s *service) restoreCloud(r *httpapi.Request) (any, error) {
 	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
-	return s.opts.Backups.RestoreCloud(r.Context(), &req, func(info *backup.Info, saved []byte) error {
-		if err := checkRestore(r, info, saved); err != nil {
-			return err
-		}
-		return r.Reauthenticate()
-	})
+	check := func(info *backup.Info, saved []byte) error { return checkRestore(r, info, saved) }
+	keep := func() (string, error) { return s.keepPresentState(r) }
+	return s.opts.Backups.RestoreCloud(r.Context(), &req, check, keep)
 }
 
 func (s *service) restoreLost(r *httpapi.Request) (any, error) {

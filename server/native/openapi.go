@@ -57,7 +57,7 @@ var (
 		Returns: plainText,
 		Others:  map[int]any{http.StatusNotFound: plainText, http.StatusServiceUnavailable: plainText}}
 	restoreSnapshotDoc = &httpapi.Doc{ID: "restoreSnapshot", Summary: "Replace the state with a saved one",
-		Returns: fields{"index": uint64(0)}, Takes: binary, Headers: []string{passphraseHeader}}
+		Returns: api.StateRestore{}, Takes: binary, Headers: []string{passphraseHeader}}
 	putObjectDoc = &httpapi.Doc{ID: "putObject", Summary: "Write an object", Takes: binary,
 		Headers: []string{"If-None-Match"}, Others: map[int]any{http.StatusPreconditionFailed: failure{}}}
 	sshDoc = &httpapi.Doc{ID: "openSSH", Summary: "Open a WebSocket to port 22 of a guest",

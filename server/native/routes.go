@@ -55,7 +55,7 @@ func (s *service) serverRoutes() []httpapi.Route {
 			Handler: s.saveSnapshot, Raw: true, Audited: true,
 			Doc: doc("saveSnapshot", "Save the state and the keys", binary).WithHeaders(passphraseHeader)},
 		{Method: http.MethodPut, Path: "/operator/snapshot", Rule: ruleRestoreState,
-			Query: restoreQuery, Handler: restoreSnapshot, Raw: true,
+			Query: restoreQuery, Handler: s.restoreSnapshot, Raw: true,
 			Doc: restoreSnapshotDoc},
 	}
 }

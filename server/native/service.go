@@ -111,7 +111,7 @@ func Services(o Options) []*httpapi.Service {
 		s.repairRoutes(), s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(),
 		s.bucketRoutes(), s.imageFileRoutes(),
 		s.rolloutRoutes(), s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
-		s.importRoutes(), s.exportRoutes()))
+		s.keptStateRoutes(), s.importRoutes(), s.exportRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
@@ -25,7 +26,8 @@ const passphraseHeader = "X-Kilonova-Passphrase"
 // ruleRestoreState is the rule of all routes that replace the state.
 var ruleRestoreState = httpapi.Admin("kilonova:operator:snapshot:restore")
 
-var restoreQuery = flagsQuery("force", "allow_running", "allow_other_cluster", "allow_authority")
+var restoreQuery = flagsQuery("force", "allow_running", "allow_other_cluster", "allow_authority",
+	"allow_no_return")
 
 func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
 	st, err := r.Core.Read(r.Context())
@@ -49,7 +51,7 @@ func (s *service) saveSnapshot(r *httpapi.Request) (any, error) {
 	return httpapi.Written, err
 }
 
-func restoreSnapshot(r *httpapi.Request) (any, error) {
+func (s *service) restoreSnapshot(r *httpapi.Request) (any, error) {
 	control := http.NewResponseController(r.Writer) // not every ResponseWriter supports deadlines
 	_ = control.SetReadDeadline(time.Now().Add(snapshotUploadTimeout))
 	data, err := io.ReadAll(io.LimitReader(r.Request.Body, backup.MaxBytes+1))
@@ -57,22 +59,41 @@ func restoreSnapshot(r *httpapi.Request) (any, error) {
 		return nil, httpapi.BadRequest("The snapshot did not arrive completely.")
 	}
 	_ = control.SetReadDeadline(time.Time{})
+	return s.restoreFile(r, data, r.Header.Get(passphraseHeader))
+}
+
+func (s *service) restoreFile(r *httpapi.Request, data []byte, passphrase string) (any, error) {
 	f, err := backup.Parse(data)
 	if err != nil {
 		return nil, err
 	}
-	content, err := f.Open(r.Header.Get(passphraseHeader))
+	content, err := f.Open(passphrase)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkRestore(r, &f.Info, content.State); err != nil {
 		return nil, err
 	}
-	if err := r.Reauthenticate(); err != nil {
+	kept, err := s.keepPresentState(r)
+	if err != nil {
 		return nil, err
 	}
 	index, err := r.Core.Restore(r.Context(), content.State)
-	return map[string]uint64{"index": index}, err
+	return api.StateRestore{Index: index, KeptState: kept}, err
+}
+
+// keepPresentState is the last step before a restore. It returns the id of the kept state, or "" if the request
+// accepts that there is none.
+func (s *service) keepPresentState(r *httpapi.Request) (string, error) {
+	if err := r.Reauthenticate(); err != nil {
+		return "", err
+	}
+	id, err := backup.Keep(r.Context(), r.Core, s.opts.Version)
+	if err != nil && !flag(r, "allow_no_return") && !flag(r, "force") {
+		return "", httpapi.Statusf(http.StatusConflict, "The servers cannot keep the present state (%v), so the restore "+
+			"could not be undone: save it with `kilonova operator snapshot save`, and give -allow-no-return.", err)
+	}
+	return id, nil
 }
 
 // checkRestore protects a cluster that is in use from a wrong file or address. The refusal names each risk with

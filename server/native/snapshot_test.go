@@ -3,11 +3,15 @@ package native
 import (
 	"math"
 	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 )
@@ -16,6 +20,9 @@ func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	const path = "/operator/snapshot"
 	w := newWorld(t)
+	blobs, err := blob.Open(t.TempDir(), nil)
+	require.NoError(t, err)
+	w.core.BlobStore = blob.Single{Store: blobs}
 	put := func(query, token, file string) int {
 		return w.request(t.Context(), http.MethodPut, path+query, token, file).StatusCode
 	}
@@ -40,4 +47,44 @@ func TestSnapshot(t *testing.T) {
 	require.Equal(t, 200, put("?allow_running=true", "admin", busy))
 	require.Equal(t, 200, put("?force=true", "admin", busy))
 	require.NotNil(t, instances.GetInstance(w.core.Stale(), id))
+}
+
+func TestRestoreKeepsThePresentState(t *testing.T) {
+	t.Parallel()
+	w, dir := newWorld(t), filepath.Join(t.TempDir(), "blobs")
+	blobs, err := blob.Open(dir, nil)
+	require.NoError(t, err)
+	w.core.BlobStore = blob.Single{Store: blobs}
+	send := func(method, path, body string) int {
+		return w.request(t.Context(), method, "/operator/"+path, "admin", body).StatusCode
+	}
+	_, old, _ := w.get("/operator/snapshot", "admin")
+	id := w.create("p1", "later")
+	require.Equal(t, 200, send(http.MethodPut, "snapshot", old))
+	first := slices.Collect(backups.KeptStates(w.core.Stale()))[0]
+	require.Equal(t, 200, send(http.MethodPut, "snapshot", old), "a repetition displaces no kept state")
+	removed, err := blob.CollectUnneeded(w.core.Stale(), blobs, -time.Hour, nil)
+	require.NoError(t, err)
+	require.Empty(t, removed)
+	_, list, _ := w.get("/operator/kept-states", "admin")
+	require.Contains(t, list, first.ID)
+	require.NotContains(t, list, first.Passphrase)
+
+	require.Equal(t, 200, send(http.MethodPost, "kept-states/"+first.ID+"/restore?allow_running=true", ""))
+	require.NotNil(t, instances.GetInstance(w.core.Stale(), id))
+	require.Len(t, slices.Collect(backups.KeptStates(w.core.Stale())), 3)
+	_, err = blob.CollectUnneeded(w.core.Stale(), blobs, -time.Hour, nil)
+	require.NoError(t, err)
+	_, err = backups.DeleteKeptState.Propose(t.Context(), w.core, &backups.IDRequest{ID: first.ID})
+	require.NoError(t, err)
+	require.Equal(t, 404, send(http.MethodPost, "kept-states/"+first.ID+"/restore", ""))
+	removed, err = blob.CollectUnneeded(w.core.Stale(), blobs, -time.Hour, nil)
+	require.NoError(t, err)
+	require.Equal(t, []string{first.SHA512}, removed)
+
+	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, os.WriteFile(dir, nil, 0o600))
+	require.Equal(t, 409, send(http.MethodPut, "snapshot", old))
+	require.NotNil(t, instances.GetInstance(w.core.Stale(), id))
+	require.Equal(t, 200, send(http.MethodPut, "snapshot?allow_no_return=true", old))
 }

@@ -56,6 +56,23 @@ func ofTakeOver(rd state.Reader, _ structs.Time) []problem {
 			"targets, image buckets and shared volume stores"}}
 }
 
+// ofUnknownData has one problem for each place with data that the state does not name.
+func ofUnknownData(rd state.Reader, _ structs.Time) (all []problem) {
+	places := tallies[string]{}
+	for u := range volumes.UnknownData(rd) {
+		what := counted(u.Files, "file") + " of " + u.Kind
+		if u.Volume != nil {
+			what = "volume " + string(u.Volume.VolumeID)
+		}
+		places.add(u.Place, what, 0)
+	}
+	for place, t := range places {
+		all = append(all, problem{key: key{unknownData, "", place}, next: command("operator unknown-data list"),
+			what: fmt.Sprintf("The state does not name data that %s keeps: %s", place, t)})
+	}
+	return all
+}
+
 // usesOutsideStorage reports whether a cloud has anything that waits for a take-over.
 func usesOutsideStorage(rd state.Reader) bool {
 	for range backups.Policies(rd) {

@@ -176,6 +176,9 @@ var causes = map[*Kind]func(*cloud){
 		c.put("backups", &backups.Backup{ID: "b", ProjectID: "p", Status: backups.Available,
 			CreatedAt: structs.TimeOf(time.Now().Add(time.Hour))})
 	},
+	unknownData: func(c *cloud) {
+		c.put("unknown_data", &backups.Unknown{ID: "u", Kind: backups.UnknownImages, Place: "server s", Files: 1})
+	},
 	takeOverPending: func(c *cloud) {
 		c.put("backup_writers", &backups.Writer{Waiting: true})
 		c.put("backup_folders", &backups.Folder{})

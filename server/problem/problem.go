@@ -57,6 +57,7 @@ var (
 	storeDown          = newKind("store-down", api.SeverityWarning)
 	storeFull          = newKind("store-full", api.SeverityWarning)
 	takeOverPending    = newKind("take-over-pending", api.SeverityWarning)
+	unknownData        = newKind("unknown-data", api.SeverityWarning)
 	volumeDegraded     = newKind("volume-degraded", api.SeverityWarning)
 	volumeError        = newKind("volume-error", api.SeverityWarning)
 	backupOverdue      = newKind("backup-overdue", api.SeverityWarning)

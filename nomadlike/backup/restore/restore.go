@@ -106,7 +106,9 @@ func replace(tx *state.Txn, id string, snapshot io.Reader) (fsm.None, error) {
 		return fsm.None{}, structs.Errorf(structs.KindInvalid,
 			"the snapshot has log format %d (want at most %d): upgrade every server", cluster.Format, format)
 	}
+	kept := slices.Collect(backups.KeptStates(tx))
 	tx.Replace(saved, max(tx.Index(), saved.Index())+gap)
+	backups.SetKeptStates(tx, kept)
 	savedFormat := cluster.Format
 	cluster.Format = format
 	settings.PutClusterSettings(tx, &cluster)

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -96,6 +97,10 @@ func New(cfg Config, cluster Cluster) (*Store, error) {
 	}
 	var err error
 	b.local, err = blob.Open(dir, cfg.Logger)
+	if err == nil {
+		b.local.Unknown().ID = backups.UnknownImages + "@" + string(cfg.ID)
+		b.local.Unknown().Place = "server " + string(cfg.ID)
+	}
 	return b, err
 }
 

@@ -64,7 +64,8 @@ func (b *Store) repairLoop(ctx context.Context) {
 }
 
 // awaitRepair waits for a minute, or for ten seconds if a server did not answer. It returns earlier if
-// a damaged blob was found, if the voters have changed, or if no repair has reached a leader yet.
+// a damaged blob was found, if the voters or the unknown data have changed, or if no repair has reached a
+// leader yet.
 func (b *Store) awaitRepair(ctx context.Context) {
 	seconds := 60
 	if b.Status() == structs.ImagesWaiting {
@@ -73,7 +74,7 @@ func (b *Store) awaitRepair(ctx context.Context) {
 	for range seconds {
 		select {
 		case <-time.After(time.Second):
-			if b.currentProgress() == nil {
+			if b.currentProgress() == nil || b.local.Unknown().Outdated(b.cluster.Stale()) {
 				return
 			}
 		case <-b.repairNow:
@@ -116,7 +117,7 @@ func (b *Store) Repair(ctx context.Context, age time.Duration) error {
 	}
 	b.progress.Store(&progress{voters, result})
 	_, err = blob.CollectUnneeded(r, b.local, age, func(sha string) bool { return b.keptElsewhere(ctx, sha, peers) })
-	return errors.Join(append(errs, err)...)
+	return errors.Join(append(errs, err, b.local.Unknown().Report(ctx, b.cluster, r))...)
 }
 
 func (b *Store) isAmong(peers []consensus.Peer) bool {

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -44,7 +43,7 @@ type keeper struct {
 	members []nomadlike.Peer // the voters
 	version state.Version
 	seen    state.Follower[objects.Blob]
-	purged  time.Time
+	counted time.Time // the files in unknown/; zero if they have changed
 
 	unrecorded map[objects.BlobID]bool      // files that may still get a record
 	deleted    map[objects.BlobID]time.Time // when to remove the file
@@ -72,10 +71,15 @@ func (k *keeper) idle(r state.Reader, voters []nomadlike.Peer) bool {
 }
 
 func (k *keeper) pass(ctx context.Context) error {
-	if time.Since(k.purged) > time.Hour && k.era != "" {
-		k.purged = time.Now()
-		k.purge()
+	err := k.match(ctx)
+	if k.era == "" {
+		return err
 	}
+	return errors.Join(err, k.tendUnknown(ctx))
+}
+
+// match makes the files of blobs match their records.
+func (k *keeper) match(ctx context.Context) error {
 	voters := k.voters()
 	if len(voters) == 0 || k.idle(k.cluster.Stale(), voters) {
 		return nil
@@ -118,7 +122,7 @@ func (k *keeper) start(ctx context.Context, voters []nomadlike.Peer) error {
 			k.noteLack(id, true)
 		}
 	}
-	*k = keeper{Store: k.Store, purged: k.purged, unrecorded: map[objects.BlobID]bool{},
+	*k = keeper{Store: k.Store, unrecorded: map[objects.BlobID]bool{},
 		deleted: map[objects.BlobID]time.Time{}, surplus: map[objects.BlobID]time.Time{},
 		missing: map[objects.BlobID]*lack{}}
 	err = k.walk("unknown", func(id objects.BlobID, path string) error {
@@ -188,11 +192,8 @@ func (k *keeper) classify(r state.Reader) (err error) {
 		case id.Era() == k.era:
 			k.deleted[id] = k.after(grace)
 		default:
-			now := time.Now()
-			failed := os.Chtimes(k.path(id), now, now)
-			if failed == nil {
-				failed = k.move(k.path(id), k.unknownPath(id))
-			}
+			failed := k.move(k.path(id), k.unknownPath(id))
+			k.counted = time.Time{}
 			if unlessMissing(failed) != nil {
 				waiting[id], err = true, failed
 			}
@@ -226,20 +227,6 @@ func (k *keeper) remove(r state.Reader) (err error) {
 		delete(k.deleted, id)
 	}
 	return err
-}
-
-// purge removes the old files in unknown/.
-func (k *keeper) purge() {
-	err := k.walk("unknown", func(_ objects.BlobID, path string) error {
-		info, err := os.Stat(path)
-		if err == nil && time.Since(info.ModTime()) > blob.KeepUnknown {
-			err = os.Remove(path)
-		}
-		return err
-	})
-	if err != nil {
-		k.cfg.Logger.Warn("cannot remove unknown object data, retrying", "error", err)
-	}
 }
 
 // repair copies missing and damaged blobs from other servers.

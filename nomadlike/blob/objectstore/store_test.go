@@ -22,11 +22,11 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -416,10 +416,20 @@ func TestRestoreKeepsNewerFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, random(3), got)
 
-	long := time.Now().Add(-blob.KeepUnknown - time.Hour)
+	long := time.Now().AddDate(-1, 0, 0)
 	require.NoError(t, os.Chtimes(filepath.Join(s.dir, "unknown", string(piece.Blob)), long, long))
 	s.stop()
 	c.start(0, true)
+	s = c.servers[0]
+	c.passes(s)
+	c.awaitFiles("unknown", 1, 1)
+	c.await("the report", func() bool {
+		u := backups.GetUnknown(s.cluster.Stale(), s.unknownID())
+		return u != nil && u.Files == 1
+	})
+	_, err = volumes.DeleteUnknown.Propose(t.Context(), s.cluster, &backups.IDRequest{ID: s.unknownID()})
+	require.NoError(t, err)
+	c.await("the end of the record", func() bool { return backups.GetUnknown(s.cluster.Stale(), s.unknownID()) == nil })
 	c.awaitFiles("unknown", 0, 1)
 }
 

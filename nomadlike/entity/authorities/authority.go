@@ -156,4 +156,4 @@ func remove(tx *state.Txn, p structs.ProjectID) {
 	vpnTable.Delete(tx, string(p))
 }
 
-func init() { identities.OnProjectDelete(remove) }
+func init() { identities.OnProjectPurge(remove) }

@@ -140,7 +140,7 @@ func deletePolicy(tx *state.Txn, id string) {
 
 func init() {
 	settings.OnFormat(fsm.FormatKeeping, followDefaultTarget)
-	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
+	identities.OnProjectPurge(func(tx *state.Txn, id structs.ProjectID) {
 		for _, p := range slices.Collect(PoliciesOf(tx, id)) {
 			deletePolicy(tx, p.ID)
 		}

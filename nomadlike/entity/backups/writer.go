@@ -53,11 +53,12 @@ func AwaitsTakeOver(r state.Reader) bool {
 var ErrAwaitsTakeOver = structs.Errorf(structs.KindConflict, "this cloud was restored, and only reads its backup "+
 	"targets: if it is the real cloud, an administrator runs `kilonova operator take-over`")
 
-// Restored makes a restored state wait for TakeOver.
+// Restored makes a restored state wait for TakeOver, and for new reports of unknown data.
 func Restored(tx *state.Txn) {
 	if !settings.Reached(tx, fsm.FormatKeeping) {
 		return
 	}
+	forgetUnknown(tx)
 	since, _ := RestoredAt(tx)
 	writerTable.Put(tx, &Writer{Since: since, Waiting: true})
 }

@@ -37,7 +37,7 @@ var dhcpTable = state.NewTable("ec2_dhcp_options", func(o *DHCPOptions) []string
 
 func init() {
 	Taggable("ec2_dhcp_options")
-	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
+	identities.OnProjectPurge(func(tx *state.Txn, id structs.ProjectID) {
 		for _, o := range slices.Collect(ProjectDHCPOptions(tx, id)) {
 			dhcpTable.Delete(tx, o.ID)
 		}

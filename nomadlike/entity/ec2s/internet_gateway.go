@@ -40,7 +40,7 @@ var gatewayTable = state.NewTable("ec2_internet_gateways", func(g *Gateway) []st
 
 func init() {
 	Taggable("ec2_internet_gateways")
-	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
+	identities.OnProjectPurge(func(tx *state.Txn, id structs.ProjectID) {
 		for _, g := range slices.Collect(gatewayTable.Scan(tx, "project", string(id))) {
 			gatewayTable.Delete(tx, g.ID)
 		}

@@ -66,7 +66,7 @@ var (
 
 func init() {
 	Taggable("ec2_launch_templates")
-	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) {
+	identities.OnProjectPurge(func(tx *state.Txn, id structs.ProjectID) {
 		for _, t := range slices.Collect(Templates(tx, id)) {
 			deleteTemplate(tx, t.ID)
 		}

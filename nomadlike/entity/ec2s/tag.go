@@ -68,7 +68,7 @@ func init() {
 	Taggable("instances", "keypairs", "server_groups", "images", "volumes", "volume_snapshots", "routers", "subnets",
 		"ports", "floating_ips", "security_groups", "security_group_rules")
 	// A project also tags what outlives it: key pairs, and the images of others.
-	identities.OnProjectDelete(func(tx *state.Txn, id structs.ProjectID) { dropTags(tx, "project", string(id)) })
+	identities.OnProjectPurge(func(tx *state.Txn, id structs.ProjectID) { dropTags(tx, "project", string(id)) })
 }
 
 // TagsOf returns the tags of a resource, which must not be changed.

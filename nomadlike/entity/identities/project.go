@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -186,13 +187,24 @@ func enabledBelow(tx *state.Txn, id structs.ProjectID) bool {
 	return false
 }
 
-// projectDeleted has the functions of other domains that remove what a deleted project leaves unused.
-var projectDeleted []func(*state.Txn, structs.ProjectID)
+// projectHook is a function of another domain that removes records of a project.
+type projectHook struct {
+	remove    func(*state.Txn, structs.ProjectID)
+	purgeOnly bool
+}
 
-// OnProjectDelete registers a function that runs in the command that deletes a project. It is called
-// while the program starts. The effect of f must depend on the state and the id alone.
+var projectHooks []projectHook
+
+// OnProjectDelete registers a function that runs in the commands that delete and purge a project. It must remove
+// nothing that cannot be made again, and nothing that an instance uses. It is called while the program starts. The
+// effect of f must depend on the state and the id alone.
 func OnProjectDelete(f func(*state.Txn, structs.ProjectID)) {
-	projectDeleted = append(projectDeleted, f)
+	projectHooks = append(projectHooks, projectHook{remove: f})
+}
+
+// OnProjectPurge is OnProjectDelete for all other records. Before fsm.FormatKeeping, f also runs at a deletion.
+func OnProjectPurge(f func(*state.Txn, structs.ProjectID)) {
+	projectHooks = append(projectHooks, projectHook{remove: f, purgeOnly: true})
 }
 
 // ProjectDelete removes a project that has no projects below it.
@@ -242,7 +254,16 @@ func dropProject(tx *state.Txn, id structs.ProjectID) {
 
 // ProjectDeleted runs the functions of OnProjectDelete.
 func ProjectDeleted(tx *state.Txn, id structs.ProjectID) {
-	for _, f := range projectDeleted {
-		f(tx, id)
+	for _, hook := range projectHooks {
+		if !hook.purgeOnly || !settings.Reached(tx, fsm.FormatKeeping) {
+			hook.remove(tx, id)
+		}
+	}
+}
+
+// ProjectPurged runs the functions of OnProjectDelete and OnProjectPurge.
+func ProjectPurged(tx *state.Txn, id structs.ProjectID) {
+	for _, hook := range projectHooks {
+		hook.remove(tx, id)
 	}
 }

@@ -89,7 +89,7 @@ var CertificateDelete = fsm.RegisterOnce(421, "certificate-delete",
 	}).Since(fsm.FormatCertificates)
 
 func init() {
-	identities.OnProjectDelete(func(tx *state.Txn, p structs.ProjectID) {
+	identities.OnProjectPurge(func(tx *state.Txn, p structs.ProjectID) {
 		for _, c := range slices.Collect(Certificates(tx, p)) {
 			certificateTable.Delete(tx, string(p), c.ID)
 		}

@@ -249,9 +249,9 @@ func tidy(tx *state.Txn, j *Job, now structs.Time) {
 	}
 }
 
-func init() { identities.OnProjectDelete(dropProject) }
+func init() { identities.OnProjectPurge(dropProject) }
 
-// dropProject removes the jobs and secrets of a deleted project. Their instances stay, as all others do.
+// dropProject removes the jobs and secrets of a purged project. The purge deletes their instances.
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	for j := range OfProject(tx, id) {
 		for s := range Slots(tx, j.Key) {

@@ -10,11 +10,48 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-func init() { identities.OnProjectDelete(dropProject) }
+func init() {
+	identities.OnProjectPurge(dropProject)
+	identities.OnProjectDelete(releaseProject)
+}
 
-// dropProject removes the resources of a deleted project that no instance uses. Nobody else could
-// remove them but an administrator, who would have to find them first. The others go when
-// their last user does: see sweepAfter.
+// releaseProject removes the unused resources of a deleted project. Its addresses, routers and load balancers stay
+// until a purge, as does all that its instances use.
+func releaseProject(tx *state.Txn, id structs.ProjectID) {
+	if !settings.Reached(tx, fsm.FormatKeeping) {
+		return
+	}
+	if !hasLasting(tx, id) {
+		dropProject(tx, id)
+		return
+	}
+	if u := usageTable.Get(tx, string(id)); u != nil {
+		usageTable.Put(tx, &usage{ProjectID: id, Used: u.Used, Deleted: true})
+	}
+	sweep(tx, id)
+}
+
+// hasLasting reports whether a project has anything that only a purge may remove.
+func hasLasting(r state.Reader, id structs.ProjectID) bool {
+	for range ProjectFloatingIPs(r, id) {
+		return true
+	}
+	for range ProjectRouters(r, id) {
+		return true
+	}
+	for range ProjectBalancers(r, id) {
+		return true
+	}
+	for p := range ProjectPorts(r, id) {
+		if p.OfInstance {
+			return true
+		}
+	}
+	return false
+}
+
+// dropProject removes the resources of a project that no instance uses. The others go when their last user does:
+// see sweepAfter.
 func dropProject(tx *state.Txn, id structs.ProjectID) {
 	ports := slices.Collect(ProjectPorts(tx, id))
 	dropBalancers(tx, id)

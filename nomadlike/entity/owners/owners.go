@@ -19,9 +19,9 @@ import (
 // projectID excludes the values that stand for all projects in shares, zones and quotas.
 var projectID = lazyregexp.New(`^\w[\w.-]{0,254}$`)
 
-// PurgeRequest removes the records of a project that need no work on a host: those that go when a project is deleted,
-// and those that no other command removes. It is KindConflict for a project that is enabled or cannot be deleted.
-// An unknown project is deleted, or is one of an external Keystone.
+// PurgeRequest removes the records of a project that need no work on a host: those of the hooks of package
+// identities, and those that no other command removes. It is KindConflict for a project that is enabled or
+// cannot be deleted. An unknown project is deleted, or is one of an external Keystone.
 type PurgeRequest struct {
 	ProjectID structs.ProjectID `codec:"p"`
 }
@@ -31,7 +31,7 @@ var Purge = fsm.RegisterOnce(880, "project-purge", func(tx *state.Txn, r *PurgeR
 	if err := CheckPurge(tx, r.ProjectID); err != nil {
 		return fsm.None{}, err
 	}
-	identities.ProjectDeleted(tx, r.ProjectID)
+	identities.ProjectPurged(tx, r.ProjectID)
 	networks.PurgeProject(tx, r.ProjectID)
 	ec2s.DropClientTokens(tx, r.ProjectID)
 	for _, t := range slices.Collect(images.ImageTasks(tx)) {

@@ -1,6 +1,9 @@
 package volumes
 
-import "github.com/kilonova-cloud/kilonova/nomadlike/structs"
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
 
 // HostSession identifies the client of a host. Requests of an older session are KindConflict. It is
 // the request of the stream Volume.Watch, whose messages are AssignmentBatches.
@@ -23,7 +26,9 @@ type ReportRequest struct {
 	Outcomes []Outcome `codec:"o,omitempty"`
 	// Stores replaces the host's stores, unless it is nil.
 	Stores *[]StoreFacts `codec:"s,omitempty"`
-	Now    structs.Time  `codec:"now"`
+	// Unknown replaces the volumes that the host has without an assignment, unless it is nil.
+	Unknown *[]backups.UnknownCopy `codec:"u,omitempty" since:"19,drop"`
+	Now     structs.Time           `codec:"now"`
 }
 
 // LayoutRequest is the message of Volume.Layout, whose answer is a Layout. It is KindNotFound unless

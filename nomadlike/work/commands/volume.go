@@ -29,6 +29,9 @@ var VolumeReport = fsm.Register(316, "volume-report", func(tx *state.Txn, r *vol
 	if r.Stores != nil {
 		volumes.RegisterStores(tx, instances.GetHost(tx, r.HostID).ForVolumes(), *r.Stores, r.Now)
 	}
+	if r.Unknown != nil {
+		volumes.SetUnknown(tx, r.HostID, *r.Unknown)
+	}
 	for i := range r.Outcomes {
 		volumes.Report(tx, r.HostID, &r.Outcomes[i], r.Now)
 		changeDisksOf(tx, r.Outcomes[i].VolumeID, r.Now) // the volume may have grown, or a swap may wait

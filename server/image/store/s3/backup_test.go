@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -117,8 +119,9 @@ func testSweepAfterARestore(t *testing.T, s *server) {
 	st = s.store(nil)
 	require.Zero(t, sweep(), "the next leader")
 
-	note, err = st.readEra(ctx)
+	unknown := slices.Collect(volumes.UnknownData(core.Stale()))
+	require.Len(t, unknown, 1)
+	_, err = volumes.DeleteUnknown.Propose(ctx, core, &backups.IDRequest{ID: unknown[0].ID})
 	require.NoError(t, err)
-	s.write(blob.EraFile, bytes.Replace(note, []byte(`"keep_until":"2`), []byte(`"keep_until":"1`), 1))
 	require.Equal(t, 1, sweep())
 }

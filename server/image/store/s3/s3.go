@@ -85,7 +85,8 @@ func New(o Options) (*Store, error) {
 	if err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "S3 store %q: %w", o.ID, err)
 	}
-	return &Store{opts: o, client: c}, nil
+	return &Store{opts: o, client: c,
+		unknown: blob.Unknown{ID: backups.UnknownImages + "@" + o.ID, Place: "image store " + o.ID}}, nil
 }
 
 var (

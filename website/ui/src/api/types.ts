@@ -251,6 +251,8 @@ export interface CloudRestore {
   files: number;
   /** such files that the backup lacks, or has with damage */
   missing: number;
+  /** KeptState is as in StateRestore. */
+  kept_state: string;
   /** Running counts the operations that ran at the time of the backup. Most of them have failed. */
   running_operations: number;
   /** Damaged describes up to 100 backups and files that the restore has passed over. */
@@ -1574,6 +1576,26 @@ export interface ParsedJob {
   job: JobSpec;
 }
 
+/** KeptState is a state that a restore has replaced. The servers keep it until it is deleted. */
+export interface KeptState {
+  id: string;
+  saved_at: Time;
+  instances: number;
+  size_bytes: number;
+}
+
+/** UnknownData is data that the state does not name, as after the restore of an older state. */
+export interface UnknownData {
+  id: string;
+  /** images, objects or volume */
+  kind: string;
+  /** Place is a server, an image store, or a host's volume store. */
+  place: string;
+  /** 1 for a volume */
+  files: number;
+  size_bytes: number;
+}
+
 /** JoinTokenRequest describes a new join token. */
 export interface JoinTokenRequest {
   /** client (the default) or server */
@@ -2138,6 +2160,14 @@ export interface SecretRequest {
 /** RenewRequest names the secret whose newest version a job is to get. */
 export interface RenewRequest {
   secret: string;
+}
+
+/** StateRestore is the result of a restore of the state. */
+export interface StateRestore {
+  /** of the restored state */
+  index: number;
+  /** KeptState is the id under which the servers keep the replaced state. It is "" if they could not. */
+  kept_state: string;
 }
 
 /** Usage has the means over some time, for disks and networks per second. A value that was not measured is nil. */

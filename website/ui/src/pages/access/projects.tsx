@@ -52,13 +52,12 @@ async function remove({ id, name }: Item) {
     body: (
       <>
         <p>
-          Its jobs, certificates, routers and floating IPs are deleted too, and so are the networks and security groups
-          that no instance uses. Its images stay.
+          The networks and security groups that nothing uses are deleted too. All else stays until you run{" "}
+          <code>kilonova project delete -purge {id}</code>.
         </p>
         {left.length > 0 && (
           <p class="notice warn">
-            <strong>It still has {left.join(" and ")}.</strong> They stay without a project, and instances keep running
-            without routers and floating IPs. To delete them too, run <code>kilonova project delete -purge {id}</code>.
+            <strong>It still has {left.join(" and ")}.</strong> They stay without a project, and instances keep running.
           </p>
         )}
       </>

@@ -50,6 +50,9 @@ func TestInstanceBackups(t *testing.T) {
 	f.prepare(f.cloud, bytes.Repeat([]byte("x"), 1<<20))
 	f.line("flavor create -vcpus 1 -memory 64 -disk 2 small")
 	f.line("instance run -flavor small -image test -network none web")
+	f.line("backup policy set -cron @daily -keep daily=7 -exclude web nightly")
+	f.refuseLine("backup policy run nightly", "has made no backup")
+	f.line("backup policy delete nightly") // or its request would still be due
 	f.line("backup policy set -cron @daily -keep daily=7,Weekly=4 nightly")
 	require.Regexp(t, `nightly +@daily +daily=7,weekly=4 +- +1 +0`, f.line("backup policy list"))
 

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
@@ -74,13 +75,14 @@ const hostName = "secret-host"
 
 // cloud serves the agent's services on a core in this process.
 type cloud struct {
-	t        *testing.T
-	core     *coretest.Core
-	services []*httpapi.Service
-	backups  *backup.Service
-	handler  http.Handler
-	setup    map[string][]line            // setup.tsv by section
-	vars     map[string]map[string]string // by side and name
+	t         *testing.T
+	core      *coretest.Core
+	services  []*httpapi.Service
+	backups   *backup.Service
+	targetDir string
+	handler   http.Handler
+	setup     map[string][]line            // setup.tsv by section
+	vars      map[string]map[string]string // by side and name
 	// described, if set, checks each exchange.
 	described *openapitest.Checker
 }
@@ -116,7 +118,8 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		ReclaimAfter: time.Hour, OffloadAfter: time.Hour,
 		Consoles: compute.Consoles{BuiltIn: true, TokenTTL: time.Hour, SessionTTL: time.Hour}},
 		compute.ClusterNetworks(c.core, nets, compute.ClusterVolumes(c.core, storage, compute.Services{})))
-	store, err := target.New(target.Options{Name: "store", Dir: t.TempDir(), Passphrase: []byte("passphrase")})
+	c.targetDir = t.TempDir()
+	store, err := target.New(target.Options{Name: "store", Dir: c.targetDir, Passphrase: []byte("passphrase")})
 	require.NoError(t, err)
 	c.backups = backup.New(c.core, backup.Options{Targets: &backup.Targets{Own: []*target.Target{store},
 		Default: store.Name()}, Hosts: closedDisks{}})
@@ -259,6 +262,8 @@ func (closedDisks) DiskSession(context.Context, *backups.SessionRequest) (*backu
 
 // commitBackups plays the hosts of the backups that are held.
 func (c *cloud) commitBackups() {
+	// The state goes back after a take-over, and the target does not.
+	require.NoError(c.t, os.RemoveAll(filepath.Join(c.targetDir, "writer.json")))
 	for op := range instances.ActiveOperations(c.core.Stale()) {
 		req := &backups.Request{HostID: op.HostID, Work: backups.Work{OperationID: op.ID}}
 		plan, err := c.backups.Plan(c.t.Context(), req)

@@ -23,6 +23,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/program"
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/client/sampler"
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
@@ -51,6 +52,8 @@ type Config struct {
 	// directory for such files.
 	Upload  func(ctx context.Context, req blobstream.BlobWriteRequest, path string) error
 	Scratch string
+	// Clock guards the removal of old files; nil is one that remembers nothing of earlier processes.
+	Clock *clock.Guard
 	// HardwareNotes is the directory in which hosts note the hardware of their guests; "" is none.
 	HardwareNotes string
 	// ConfigDrives is the directory for config drives. "" is for simulated hosts, which need none.
@@ -218,6 +221,8 @@ func (c *Client) Start() {
 		c.goRun(c.ctx, c.announceFetched)
 	}
 	if c.cfg.Prune != nil {
+		c.cfg.Clock = cmp.Or(c.cfg.Clock, clock.New(nil, ""))
+		c.goRun(c.ctx, c.recordClock)
 		c.goRun(c.ctx, c.pruneLoop)
 	}
 }
@@ -225,10 +230,25 @@ func (c *Client) Start() {
 // prunePeriod is the interval between two cleanups of the image cache.
 const prunePeriod = 30 * time.Minute
 
+// PruneAge is the age at which unused images and scratch files are removed: Nova's
+// remove_unused_original_minimum_age_seconds.
+const PruneAge = 24 * time.Hour
+
+// recordClock keeps the file with which the next start checks the clock.
+func (c *Client) recordClock(ctx context.Context) {
+	for running := true; running; running = wait.Sleep(ctx, time.Minute) {
+		_ = c.cfg.Clock.Record() // without the file, the next start trusts the clock
+	}
+}
+
 // pruneLoop removes unused images from the cache. It waits until all hosts have received their
 // instances from the cluster, because any image may be in use before.
 func (c *Client) pruneLoop(ctx context.Context) {
 	for wait.Sleep(ctx, prunePeriod) {
+		now, ok := c.cfg.Clock.TrustedFor(PruneAge)
+		if !ok {
+			continue
+		}
 		inUse, err := c.imagesInUse(ctx)
 		if err != nil {
 			c.logger.Warn("cannot list the images in use, image cache not pruned", "error",
@@ -238,7 +258,7 @@ func (c *Client) pruneLoop(ctx context.Context) {
 		if inUse == nil {
 			continue
 		}
-		if err := runner.SweepScratch(c.cfg.Scratch, time.Now()); err != nil {
+		if err := runner.SweepScratch(c.cfg.Scratch, now); err != nil {
 			c.logger.Warn("cannot remove files of earlier operations, retrying later", "dir", c.cfg.Scratch,
 				"error", err)
 		}

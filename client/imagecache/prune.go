@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 )
 
 // cached describes a file of the cache.
@@ -49,6 +51,9 @@ func (c *Cache) remove(inUse map[string]bool, maxBytes int64, minAge time.Durati
 	cutoff := time.Now().Add(-minAge)
 	var removed []string
 	for _, f := range all {
+		if time.Until(f.usedAt) > clock.MaxStep { // it would stay until that wrong date
+			_ = os.Chtimes(f.path, time.Now(), time.Now())
+		}
 		if f.usedAt.After(cutoff) || !f.part && (inUse[f.sha] || total <= maxBytes) {
 			continue
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/client/sampler"
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/distribution"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -82,13 +83,15 @@ func (a *agent) clientConfig(dir string) (client.Config, error) {
 		return client.Config{}, err
 	}
 	scratch := filepath.Join(dir, "scratch")
-	if err := runner.SweepScratch(scratch, time.Now()); err != nil {
+	wall := clock.New(nil, filepath.Join(dir, clock.File))
+	now, _ := wall.Trusted() // no file is older than the zero time of a hold
+	if err := runner.SweepScratch(scratch, now); err != nil {
 		a.logger.Warn("cannot remove files of earlier snapshots", "dir", scratch, "error", err)
 	}
 	return client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Gossiped: a.member.Gossiped,
 		Advertise: a.rpcAddr, Version: version.Get().Version,
 		Images: images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
-		Scratch: scratch, HardwareNotes: filepath.Join(dir, "hardware"),
+		Scratch: scratch, Clock: wall, HardwareNotes: filepath.Join(dir, "hardware"),
 		SecretKey: a.config.Gossip.Key, TrustPeers: a.trustMigrationPeers, Logger: a.logger}, nil
 }
 
@@ -318,12 +321,8 @@ func (i *imageSource) upload(ctx context.Context, req blobstream.BlobWriteReques
 	return err
 }
 
-// keepUnused is how long the cache keeps an image that no instance of the host uses: Nova's
-// remove_unused_original_minimum_age_seconds.
-const keepUnused = 24 * time.Hour
-
 func (i *imageSource) prune(inUse map[string]bool) error {
-	_, err := i.cache.Prune(inUse, 0, keepUnused)
+	_, err := i.cache.Prune(inUse, 0, client.PruneAge)
 	return err
 }
 

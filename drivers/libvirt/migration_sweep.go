@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -22,8 +23,10 @@ const (
 // sweepMigrations ends the live migrations that no call has ended, as after the loss of an agent. It
 // also has unused iSCSI and NVMe volumes disconnected.
 func (h *host) sweepMigrations() {
+	wall := clock.New(nil, "")
 	for wait.Sleep(h.ctx, sweepEvery) {
-		h.sweep(time.Now().Add(-abandonedAfter))
+		now, _ := wall.TrustedFor(abandonedAfter) // no file is older than the zero time of a hold
+		h.sweep(now.Add(-abandonedAfter))
 		for _, use := range h.unitUses("") {
 			id, _, _ := strings.Cut(use, "_")
 			h.watch.add(id)

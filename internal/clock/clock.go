@@ -24,6 +24,7 @@ package clock
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"os"
 	"sync"
 	"time"
@@ -51,6 +52,7 @@ type Guard struct {
 	// good is the last trusted time of the wall clock, and goodAt is the monotonic time of that moment.
 	good, goodAt time.Time
 	heldAt       time.Time     // monotonic; zero without a hold
+	heldStep     time.Duration // at heldAt; a further step begins the hold anew
 	offset       time.Duration // ahead of the other servers
 	// novice is set while the guard knows no time but that of its own start.
 	novice bool
@@ -85,8 +87,15 @@ func (g *Guard) Now() time.Time { return g.wall().Round(0) }
 // Trusted returns the time by which things may be deleted. It returns the zero time and false during a
 // hold, and while the clock differs from those of the other servers.
 func (g *Guard) Trusted() (now time.Time, ok bool) {
+	return g.TrustedFor(math.MaxInt64)
+}
+
+// TrustedFor is Trusted for work that only asks whether something is older than age. It ends a hold after
+// that time, because all that dates from before the step is then old enough by any clock.
+func (g *Guard) TrustedFor(age time.Duration) (now time.Time, ok bool) {
 	s := g.Status()
-	if s.Step != 0 || s.Offset.Abs() > MaxOffset {
+	held := s.Step.Abs() - s.Left
+	if (s.Step != 0 && held < age) || s.Offset.Abs() > MaxOffset {
 		return time.Time{}, false
 	}
 	return s.Now, true
@@ -140,8 +149,8 @@ func (g *Guard) Status() Status {
 		s.Witness = !g.novice
 		return s
 	}
-	if g.heldAt.IsZero() {
-		g.heldAt = time.Now()
+	if g.heldAt.IsZero() || (step-g.heldStep).Abs() > MaxStep {
+		g.heldAt, g.heldStep = time.Now(), step
 	}
 	left := step.Abs() - time.Since(g.heldAt)
 	if left <= 0 {

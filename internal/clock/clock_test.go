@@ -118,3 +118,19 @@ func TestFutureCountsForNothing(t *testing.T) {
 	require.Equal(t, now.Add(time.Second), Past(now.Add(time.Second), now))
 	require.Equal(t, now.Add(-day), Past(now.Add(-day), now))
 }
+
+func TestHoldOfShortAges(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var m machine
+		g := New(m.now, "")
+		for _, m.skew = range []time.Duration{40 * day, 80 * day} {
+			_, ok := g.TrustedFor(day)
+			require.False(t, ok)
+			time.Sleep(day)
+			_, ok = g.TrustedFor(day)
+			require.True(t, ok)
+			require.False(t, trusted(g))
+		}
+	})
+}

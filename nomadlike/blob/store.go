@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -187,6 +188,9 @@ func (s *Store) GarbageCollect(keep func(sha string) bool, minAge time.Duration)
 	cutoff := time.Now().Add(-minAge)
 	var removed []string
 	for _, b := range all {
+		if time.Until(b.UsedAt) > clock.MaxStep { // it would stay until that wrong date
+			s.Keep(b.SHA512)
+		}
 		if b.UsedAt.After(cutoff) || keep(b.SHA512) {
 			continue
 		}

@@ -388,7 +388,7 @@ func (s *Server) hostReport(ctx context.Context, req *instances.OperationReportR
 		return nil, err
 	}
 	r := *req
-	r.Now = now()
+	r.Now = structs.TimeOf(s.clock.Stamp()) // the reclaim after a soft deletion, for example, counts from it
 	_, err := commands.OperationReport.Propose(ctx, s, &r)
 	return &structs.Ack{}, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -57,12 +58,15 @@ func failedAttempt(r state.Reader) error {
 
 // round verifies the hosts that are due.
 func (k *Keeper) round(ctx context.Context, l duty.Lead) error {
-	r, old := l.Stale(), structs.TimeOf(time.Now()).Add(-k.Interval)
+	r, now := l.Stale(), l.WallClock().Now()
 	if !settings.Reached(r, fsm.FormatRemaining) {
 		return nil
 	}
 	due := slices.Collect(state.Where(instances.Hosts(r), func(h *instances.Host) bool {
-		return h.Status != instances.HostDown && (h.Attestation == nil || h.Attestation.AskedAt <= old)
+		if h.Status == instances.HostDown {
+			return false
+		}
+		return h.Attestation == nil || now.Sub(clock.Past(h.Attestation.AskedAt.Time(), now)) >= k.Interval
 	}))
 	for batch := range slices.Chunk(due, batchSize) {
 		req := &instances.HostAttestRequest{Attempts: make([]instances.HostAttempt, len(batch))}

@@ -209,6 +209,33 @@ func TestPeriodicLaunches(t *testing.T) {
 	})
 }
 
+func TestLaunchByWrongClockStopsNoLaterOne(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		setClock := func(ahead time.Duration) {
+			c.stop()
+			c.Compute.Now = func() time.Time { return time.Now().Add(ahead) }
+			c.lead()
+			c.pass(time.Minute)
+		}
+		spec := batchOf(1, api.BatchSpec{})
+		spec.Periodic = &api.PeriodicSpec{Cron: "30 * * * *"}
+		c.run(spec)
+		c.pass(45 * time.Minute)
+		setClock(40 * 24 * time.Hour)
+		c.powerOff(0) // so a run ends in the future, and another begins there
+		c.pass(time.Hour)
+		c.powerOff(len(c.slots()) - 1)
+		before := len(c.runs())
+		require.Greater(t, c.job().LastLaunch, structs.TimeOf(time.Now().Add(time.Hour)))
+
+		setClock(0)
+		require.Len(t, c.runs(), before+1, "the launch of 01:30 was missed")
+		c.powerOff(len(c.slots()) - 1)
+		c.pass(time.Hour)
+		require.Len(t, c.runs(), before+2)
+	})
+}
+
 func TestOrderPassesThroughAGroupWithoutSlots(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		spec := batchOf(1, api.BatchSpec{})

@@ -3,6 +3,7 @@ package job
 import (
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/internal/schedule"
@@ -29,13 +30,14 @@ func (v *view) launch() *jobs.Run {
 	}
 	v.wakeIn(min(next.Sub(v.wall), time.Minute)) // the wall clock may be set
 	s, _ := schedule.Parse(v.version.Periodic.Cron, v.version.Periodic.TimeZone)
-	due := structs.TimeOf(s.Latest(max(v.job.LastLaunch, v.job.UpdatedAt).Time(), v.wall))
+	due := structs.TimeOf(s.Latest(v.launchedUntil(), v.wall))
 	if due.IsZero() {
 		return nil
 	}
 	open := 0
 	for run := range jobs.Runs(v.rd, v.job.Key) {
-		if run.EndedAt.IsZero() || run.CreatedAt <= due && due < run.EndedAt {
+		ended := structs.TimeOf(clock.Past(run.EndedAt.Time(), v.wall))
+		if run.EndedAt.IsZero() || (run.CreatedAt <= due && due < ended) {
 			open++
 		}
 	}
@@ -47,4 +49,18 @@ func (v *view) launch() *jobs.Run {
 		run.Parameters = v.version.Parameters.Defaults
 	}
 	return run
+}
+
+// launchedUntil returns the time up to which no periodic run is due. Times that a wrong clock has put in the
+// future do not count. The earlier runs then show which launches were made.
+func (v *view) launchedUntil() time.Time {
+	times := []structs.Time{v.job.CreatedAt, v.job.UpdatedAt, v.job.LastLaunch}
+	for run := range jobs.Runs(v.rd, v.job.Key) {
+		times = append(times, run.ScheduledAt)
+	}
+	var until structs.Time
+	for _, at := range times {
+		until = max(until, structs.TimeOf(clock.Past(at.Time(), v.wall)))
+	}
+	return until.Time()
 }

@@ -143,7 +143,12 @@ func (s *Service) advanceDrain(ctx context.Context, lead duty.Lead, round *duty.
 	if d.Deadline > now {
 		round.After(d.Deadline.Sub(now))
 	}
-	t := &turn{rd: round.Watch(lead.Stale()), now: now, overdue: d.Deadline != 0 && now >= d.Deadline}
+	overdue := d.Deadline != 0 && now >= d.Deadline
+	if _, ok := lead.WallClock().TrustedFor(d.Deadline.Sub(d.StartedAt)); overdue && !ok {
+		overdue = false // it would end the runs of batch jobs early
+		round.After(time.Minute)
+	}
+	t := &turn{rd: round.Watch(lead.Stale()), now: now, overdue: overdue}
 	wrote, err := t.take(ctx, lead, d.HostID)
 	if structs.IsChanged(err) {
 		round.After(pace)

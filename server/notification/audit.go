@@ -48,6 +48,10 @@ func (a *Auditor) Start(parent context.Context, core duty.Lead) (stop func()) {
 // notifications built from one change.
 const auditBatch = 16
 
+// auditHold is the pause of the audit after a step of the clock. A period that a wrong clock has ended is not
+// reported again, but a longer pause would skip periods after a real outage.
+const auditHold = 30 * time.Minute
+
 // last returns the most recent period that has ended.
 func (a *Auditor) last() (begin, end structs.Time) {
 	from, to := a.cfg.Period.Last(a.cfg.Now())
@@ -56,6 +60,9 @@ func (a *Auditor) last() (begin, end structs.Time) {
 
 // run reports the hosts that are still missing in the last period.
 func (a *Auditor) run(ctx context.Context, core duty.Lead) error {
+	if _, ok := core.WallClock().TrustedFor(auditHold); !ok {
+		return nil
+	}
 	r := core.Stale()
 	req := instances.UsageAuditRequest{}
 	req.Begin, req.End = a.last()

@@ -124,7 +124,11 @@ func (r *Runner) write(ctx context.Context, core Core) error {
 // deleteOldCursors removes the cursors of sinks that have not been configured for longer than
 // cursorRetention.
 func (r *Runner) deleteOldCursors(ctx context.Context, core Core) {
-	before := structs.TimeOf(time.Now()).Add(-cursorRetention)
+	now, ok := core.WallClock().Trusted()
+	if !ok {
+		return
+	}
+	before := structs.TimeOf(now).Add(-cursorRetention)
 	req := settings.NotificationCursorDeleteRequest{Before: before}
 	for c := range settings.NotificationCursors(core.Stale()) {
 		configured := slices.ContainsFunc(r.workers, func(w *worker) bool { return w.route.Sink.Name() == c.Sink })

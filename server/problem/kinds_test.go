@@ -102,6 +102,7 @@ func (c *cloud) loseObject() {
 var causes = map[*Kind]func(*cloud){
 	serverDown:      func(c *cloud) { c.server = nil },
 	serverUnhealthy: func(c *cloud) { c.server.Problem = "there is no leader" },
+	clockJumped:     func(c *cloud) { c.server.ClockStep = 960 * time.Hour },
 	dutyFailing:     func(c *cloud) { c.server.FailingDuties = []structs.FailingDuty{{Name: "dns", Error: "refused"}} },
 	certificateExpires: func(c *cloud) {
 		c.server.Expiring = []structs.ExpiringCertificate{{Use: "rpc", Host: "node-h"}}

@@ -45,6 +45,7 @@ var (
 	balancerDown     = newKind("balancer-down", api.SeverityCritical)
 	regionHeld       = newKind("region-held", api.SeverityCritical)
 
+	clockJumped        = newKind("clock-jumped", api.SeverityWarning)
 	dutyFailing        = newKind("duty-failing", api.SeverityWarning)
 	certificateExpires = newKind("certificate-expires", api.SeverityWarning)
 	regionDown         = newKind("region-down", api.SeverityWarning)

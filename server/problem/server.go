@@ -67,6 +67,10 @@ func (f *Finder) ofServer(s *structs.ServerIdentity) (all []problem) {
 		all = append(all, problem{key: key{serverUnhealthy, "", name}, next: listPeers,
 			what: because("Server "+name+" cannot work", s.Problem)})
 	}
+	if s.ClockStep != 0 {
+		all = append(all, problem{key: key{clockJumped, "", name}, what: describeStep(name, s),
+			next: command("operator accept-clock")})
+	}
 	toLog := command("monitor")
 	if s.ID != f.core.Cluster().ServerID { // monitor needs the address of that server
 		toLog = command("server members")
@@ -95,6 +99,17 @@ func (f *Finder) ofServer(s *structs.ServerIdentity) (all []problem) {
 			what: because(what, c.File)})
 	}
 	return all
+}
+
+func describeStep(name string, s *structs.ServerIdentity) string {
+	step := s.ClockStep.Abs().Round(time.Minute)
+	cause := fmt.Sprintf("has jumped %s ahead, or the server was off for that long", step)
+	if s.ClockStep < 0 {
+		cause = fmt.Sprintf("has jumped %s back", step)
+	}
+	return fmt.Sprintf("The clock of server %s %s. It shows %s. The server deletes nothing by time for another %s: "+
+		"set the clock right, or accept it if it is right", name, cause, s.Clock.Time().Format(time.RFC3339),
+		s.ClockHold.Round(time.Minute))
 }
 
 func (f *Finder) ofRegions(ctx context.Context) (all []problem, _ time.Duration, _ error) {

@@ -24,6 +24,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
@@ -41,6 +42,7 @@ type Cluster interface {
 	fsm.Proposer
 	fsm.Source
 	Stale() state.Reader
+	WallClock() *clock.Guard
 }
 
 // Config configures a Store.

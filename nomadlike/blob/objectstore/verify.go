@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -23,7 +24,8 @@ const (
 func (s *Store) verifyIfDue(ctx context.Context) error {
 	stamp, r, voters := filepath.Join(s.cfg.Dir, "verified"), s.cluster.Stale(), s.voters()
 	info, err := os.Stat(stamp)
-	if objects.BlobCount(r) == 0 || err == nil && time.Since(info.ModTime()) < s.cfg.Verify {
+	now := s.cluster.WallClock().Now()
+	if objects.BlobCount(r) == 0 || (err == nil && now.Sub(clock.Past(info.ModTime(), now)) < s.cfg.Verify) {
 		return nil
 	}
 	var all []objects.Piece // a snapshot of the state must not stay in memory for hours

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -108,7 +109,7 @@ var RunStart = fsm.RegisterOnce(385, "job-run-start", func(tx *state.Txn, r *Run
 	if old == nil || old.Goal != Running || old.Version != run.Version || !CurrentVersion(tx, old).Batch {
 		return nil, errJobChanged(run.Key)
 	}
-	if run.ScheduledAt != 0 && run.ScheduledAt <= old.LastLaunch {
+	if run.ScheduledAt != 0 && run.ScheduledAt <= old.LastLaunch && !misdated(tx, old.LastLaunch, run.CreatedAt) {
 		return nil, nil
 	}
 	j := *old
@@ -118,6 +119,12 @@ var RunStart = fsm.RegisterOnce(385, "job-run-start", func(tx *state.Txn, r *Run
 	}
 	return GetRun(tx, j.Key, run.Number), nil
 }).Since(fsm.FormatJobs)
+
+// misdated reports whether a stored time is so far after now that a wrong clock has written it. The limit is
+// that of clock.Past, and part of the log's format.
+func misdated(r state.Reader, stored, now structs.Time) bool {
+	return stored.Sub(now) > 5*time.Minute && settings.Reached(r, fsm.FormatKeeping)
+}
 
 // Dispatched returns the run with an idempotency key, or nil.
 func Dispatched(r state.Reader, k Key, idempotencyKey string) *Run {
@@ -184,7 +191,12 @@ func (s *Slot) endInRun() {
 func finishRuns(tx *state.Txn, k Key, now structs.Time) {
 	runs := slices.Collect(Runs(tx, k))
 	if keepsGuests(tx) {
-		end := func(run *Run) structs.Time { return cmp.Or(run.EndedAt, math.MaxInt64) }
+		end := func(run *Run) structs.Time {
+			if misdated(tx, run.EndedAt, now) { // it must not displace the runs that have ended since
+				return 0
+			}
+			return cmp.Or(run.EndedAt, math.MaxInt64)
+		}
 		slices.SortStableFunc(runs, func(a, b *Run) int { return cmp.Compare(end(a), end(b)) })
 		forgetDispatches(tx, k, now.Add(-keyLife))
 	}

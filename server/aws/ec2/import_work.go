@@ -86,9 +86,10 @@ func (o *Options) RunImports(ctx context.Context) {
 // advanceImports returns the errors that it could not record in their imports.
 func (o *Options) advanceImports(ctx context.Context) error {
 	var errs []error
+	_, trusted := o.Core.WallClock().Trusted()
 	for seen := range ec2s.Imports(o.Core.Stale()) {
 		c := &call{Options: o, ctx: ctx, project: seen.ProjectID}
-		if !seen.EndedAt.IsZero() && c.now() < seen.EndedAt.Add(keepImports) {
+		if !seen.EndedAt.IsZero() && (!trusted || c.now() < seen.EndedAt.Add(keepImports)) {
 			continue
 		}
 		step := func(change func(*ec2s.Import) error) error {

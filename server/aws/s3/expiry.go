@@ -62,7 +62,13 @@ const expiryPeriod = 10 * time.Minute
 
 // RunExpiry is the leader's duty that calls Expire, until ctx ends.
 func RunExpiry(ctx context.Context, l duty.Lead) {
-	duty.Loop{Every: expiryPeriod}.Run(ctx, func(*duty.Round) error { return Expire(ctx, l.Stale(), l, time.Now()) })
+	duty.Loop{Every: expiryPeriod}.Run(ctx, func(*duty.Round) error {
+		now, ok := l.WallClock().Trusted()
+		if !ok {
+			return nil
+		}
+		return Expire(ctx, l.Stale(), l, now)
+	})
 }
 
 // Expire deletes the objects and aborts the uploads of r that have expired. It spares an object that has

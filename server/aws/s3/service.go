@@ -20,7 +20,8 @@ import (
 // Options configure a Service.
 type Options struct {
 	Limits objects.Limits
-	Now    func() time.Time // nil is time.Now
+	// Now dates objects and uploads; nil is the Stamp of the server's clock, because they expire by that date.
+	Now func() time.Time
 }
 
 // Service is the object storage. Safe for concurrent use.
@@ -39,7 +40,7 @@ type Service struct {
 // New returns a service whose data is in store.
 func New(core objectstore.Cluster, store *objectstore.Store, o Options) *Service {
 	if o.Now == nil {
-		o.Now = time.Now
+		o.Now = func() time.Time { return core.WallClock().Stamp() } // core is nil for a list of routes
 	}
 	return &Service{core: core, store: store, Options: o, turns: newTurns(),
 		receiving: map[structs.ProjectID]int64{}, downloads: map[structs.ProjectID]*downloads{}}

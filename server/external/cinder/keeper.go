@@ -81,14 +81,15 @@ func (k *Keeper) dispatch(ctx context.Context) {
 			k.forget(ctx, id)
 		}
 	}
+	_, trusted := k.leader.WallClock().TrustedFor(time.Hour) // longer than any wait for Expires
 	for d := range volumes.OpenExternalDisks(rd) {
 		r := k.retries[d.ID]
-		waits := (d.State == volumes.ExternalReserved || d.Settled) && now < d.Expires
+		waits := (d.State == volumes.ExternalReserved || d.Settled) && (now < d.Expires || (d.Expires != 0 && !trusted))
 		if !waits && (now >= r.at || d.ModifyIndex != r.index) {
 			k.start(ctx, d)
 		}
 	}
-	if now.Sub(k.healedAt) >= healPeriod {
+	if now.Sub(k.healedAt).Abs() >= healPeriod {
 		k.healedAt = now
 		k.healNext(ctx, rd)
 	}

@@ -54,7 +54,7 @@ func (k *Keeper) Run(ctx context.Context, l duty.Lead) {
 // is time for that. An error is no reason to stop: the next round tries again.
 func (k *Keeper) Round(ctx context.Context, p duty.Lead) error {
 	err := k.release(ctx, p)
-	if now := k.client.now(); now.Sub(k.healed) >= healPeriod {
+	if now := k.client.now(); now.Sub(k.healed).Abs() >= healPeriod {
 		k.healed = now
 		err = errors.Join(err, k.heal(ctx, p))
 	}
@@ -66,9 +66,10 @@ func (k *Keeper) release(ctx context.Context, p duty.Lead) error {
 	var late, gone []string
 	var errs []error
 	n := 0
+	_, trusted := p.WallClock().TrustedFor(2 * ReserveTimeout)
 	for d := range networks.UnsettledExternalDevices(p.Stale()) {
 		if d.State == networks.ExternalReserved {
-			if k.client.now().Sub(d.CreatedAt) > 2*ReserveTimeout {
+			if trusted && k.client.now().Sub(d.CreatedAt) > 2*ReserveTimeout {
 				late = append(late, d.ID)
 			}
 			continue

@@ -124,7 +124,11 @@ func (e *Engine) reap(ctx context.Context, core nomadlike.Core) {
 
 func reapExpired(ctx context.Context, core nomadlike.Core) error {
 	var req images.ImageTaskReapRequest
-	at := now()
+	trusted, ok := core.WallClock().Trusted()
+	if !ok {
+		return nil
+	}
+	at := structs.TimeOf(trusted)
 	for t := range images.ImageTasks(core.Stale()) {
 		if t.Status.Ended() && t.ExpiresAt < at && len(req.IDs) < 1000 {
 			req.IDs = append(req.IDs, t.ID)

@@ -22,8 +22,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -504,3 +506,33 @@ func TestDownloadsOfDeletedObjectsAreBoundedByTheQuota(t *testing.T) {
 	require.NotEqual(t, completes(readers[0]), completes(readers[1]), "the quota has room for one of them")
 	require.True(t, completes(readers[2]))
 }
+
+func TestWrongClockExpiresNothing(t *testing.T) {
+	t.Parallel()
+	c := startCloud(t)
+	c.ok(c.owner, "PUT /box?lifecycle",
+		nested("<Status>Enabled</Status><Prefix></Prefix>"+nested("30", "Expiration", "Days"), "L", "Rule"))
+	c.ok(c.owner, "PUT /box/today", "x")
+	c.upload("/box/begun")
+	var skew time.Duration
+	lead := withClock{c.Core, clock.New(func() time.Time { return c.Now().Add(skew) }, "")}
+	left := func() []string {
+		runner := &duty.Runner{}
+		stop := duty.Go(runner.ForLeader(t.Context(), "expiry"), func(ctx context.Context) { s3.RunExpiry(ctx, lead) })
+		defer stop()
+		require.Eventually(t, func() bool { return runner.Status()[0].Runs > 0 }, time.Minute, time.Millisecond)
+		return append(c.ok(c.owner, "GET /box", "").all("Key"), c.ok(c.owner, "GET /box?uploads", "").all("Key")...)
+	}
+	skew = 40 * 24 * time.Hour
+	require.Equal(t, []string{"today", "begun"}, left())
+	lead.wall.Accept()
+	require.Empty(t, left())
+}
+
+// withClock is a leader with a clock of its own.
+type withClock struct {
+	duty.Lead
+	wall *clock.Guard
+}
+
+func (l withClock) WallClock() *clock.Guard { return l.wall }

@@ -185,7 +185,11 @@ func (s *Store) Sweep(ctx context.Context, core nomadlike.Core, age time.Duratio
 	unnoted := s.observe(ctx, core) // a full bucket needs the sweep all the more
 	defer func() { err = cmp.Or(err, unnoted) }()
 	age = cmp.Or(age, sweepAge)
-	old := time.Now().Add(-age)
+	now, ok := core.WallClock().TrustedFor(age)
+	if !ok {
+		return 0, nil
+	}
+	old := now.Add(-age)
 	for o := range s.client.ListObjectsIter(ctx, s.opts.Bucket, minio.ListObjectsOptions{
 		Prefix: s.opts.Prefix, Recursive: true}) {
 		if o.Err != nil {

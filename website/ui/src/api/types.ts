@@ -435,6 +435,13 @@ export interface Error {
   request_id: string;
 }
 
+/** Clock is the clock of a server. */
+export interface Clock {
+  time: Time;
+  /** the server was holding deletions by time */
+  was_held: boolean;
+}
+
 /** ConsoleRequest asks for a console of an instance. */
 export interface ConsoleRequest {
   /** vnc, spice or serial */

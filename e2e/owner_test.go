@@ -20,7 +20,8 @@ import (
 )
 
 // auditTables keep rows of a purged project: its deleted instances, their history, and a usage of zero.
-var auditTables = []string{"instances", "operations", "migrations", "drain_items", "rebalance", "quota_usages"}
+var auditTables = []string{"instances", "operations", "migrations", "drain_items", "rebalance", "quota_usages",
+	"usage_records"}
 
 // unfilledTables have an owner, and no row with the id of TestPurgeLeavesNoRow's project or user.
 var unfilledTables = map[string]string{

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -91,12 +92,16 @@ func (s *Server) startReaper(ctx context.Context) (func(), error) {
 //     that is down. If there are more than keepDeleted, some are deleted earlier; see surplus.
 //   - Operations and migrations of existing instances, except the newest keepOperations.
 //   - Evaluations that ended more than KeepFinished ago, and those beyond keepPlaced.
+//   - Usage records, which take the place of those instances, after keepUsage.
 //   - Expired console tokens and revocations of tokens.
 //
 // Its cost depends on the deleted instances and the records to delete, not on the size of the cloud.
 func (s *Server) reap(ctx context.Context) error {
 	at, _ := s.trustedTime() // during a hold nothing is old, and only the limits on numbers apply
 	if err := s.expireConsoleTokens(ctx, s.store.Snapshot(), at); err != nil {
+		return err
+	}
+	if err := s.forgetUsage(ctx, s.store.Snapshot(), at); err != nil {
 		return err
 	}
 	grown, r := s.grown.take(s.store.Snapshot)
@@ -115,6 +120,37 @@ func (s *Server) reap(ctx context.Context) error {
 		s.grown.forget()
 	}
 	return err
+}
+
+// keepUsage is the time for which usage records are kept: 13 whole months before the present one.
+const keepUsage = 430 * 24 * time.Hour
+
+// forgetUsage removes old usage records. After an upgrade, it also notes since when there are any.
+func (s *Server) forgetUsage(ctx context.Context, r state.Reader, at structs.Time) error {
+	req := &instances.UsageForgetRequest{Before: at.Add(-keepUsage), Limit: reapBatch}
+	oldest := instances.OldestUsageRecord(r)
+	switch {
+	case at == 0:
+		return nil
+	case instances.GetUsageHorizon(r).Unknown:
+		req.Since = s.unreapedSince(r, at)
+	case oldest == nil || oldest.TerminatedAt >= req.Before:
+		return nil
+	}
+	_, err := instances.UsageForget.Propose(ctx, asLeader{s}, req)
+	return err
+}
+
+// unreapedSince returns a time after which no instance was deleted whose record the reaper has removed.
+func (s *Server) unreapedSince(r state.Reader, at structs.Time) structs.Time {
+	since := at.Add(-s.cfg.KeepFinished)
+	switch {
+	case len(slices.Collect(instances.AllDeletedInstances(r))) >= keepDeleted: // see surplus
+		return at
+	case settings.GetClusterSettings(r).CreatedAt > since:
+		return 0
+	}
+	return since
 }
 
 // reapList has the log entries of one run of the reaper.
@@ -225,7 +261,7 @@ func reaped(r *instances.ReapRequest) int {
 }
 
 // surplus returns the deleted instances that have to go so that keep remain. They are the oldest of
-// the projects that have the most, so that no project can displace another's records of usage. The
+// the projects that have the most, so that no project can displace another's deleted instances. The
 // list must begin with the oldest.
 func surplus(gone []*instances.Instance, keep int) []*instances.Instance {
 	if len(gone) <= keep {

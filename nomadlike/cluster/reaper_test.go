@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,8 +10,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -108,4 +112,38 @@ func BenchmarkIdleMinute(b *testing.B) {
 		instances.CountByState(r)
 		collectVolumes(r, func(*prometheus.Desc, float64, ...string) {})
 	}
+}
+
+func TestUsageIsKeptFor13Months(t *testing.T) {
+	t.Parallel()
+	l, ctx := newClusterWith(t, 1, options{memory: true}).leader(), testContext(t)
+	ended := now()
+	saved, file := state.NewStore(), new(bytes.Buffer)
+	tx := saved.Begin(1)
+	old := *settings.GetClusterSettings(l.Stale())
+	old.Format, old.CreatedAt = fsm.FormatKeeping-1, ended.Add(-48*time.Hour)
+	settings.PutClusterSettings(tx, &old)
+	instances.PutInstance(tx, &instances.Instance{ID: "i", ProjectID: "p", VM: instances.VMDeleted,
+		LaunchedAt: old.CreatedAt, TerminatedAt: ended, DeletedAt: ended})
+	tx.Commit()
+	require.NoError(t, saved.Snapshot().Persist(file))
+	_, err := l.Restore(ctx, file.Bytes())
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return l.isEstablished() && l.format() >= fsm.FormatKeeping }, testwait.Timeout,
+		5*time.Millisecond)
+	reapAfter := func(d time.Duration) structs.Time {
+		l.skew.Store(int64(d))
+		l.clock.Accept()
+		require.NoError(t, l.reap(ctx))
+		return instances.GetUsageHorizon(l.Stale()).Since
+	}
+	upgraded := reapAfter(0)
+	require.WithinDuration(t, time.Now().Add(-time.Hour), upgraded.Time(), 5*time.Minute, "older records may be gone")
+
+	require.Equal(t, upgraded, reapAfter(2*time.Hour))
+	require.Nil(t, instances.GetInstance(l.Stale(), "i"))
+	require.Equal(t, upgraded, reapAfter(time.Until(time.Now().AddDate(0, 14, 0))))
+	require.NotNil(t, instances.GetUsageRecord(l.Stale(), "i"))
+	require.Equal(t, ended, reapAfter(keepUsage+time.Hour))
+	require.Nil(t, instances.GetUsageRecord(l.Stale(), "i"))
 }

@@ -88,7 +88,7 @@ func LiveInstancesOnHost(r state.Reader, h structs.HostID) iter.Seq[*Instance] {
 	return state.Where(InstancesOnHost(r, h), func(i *Instance) bool { return !i.Deleted() })
 }
 
-// InstanceProjects iterates over the projects that have instances, deleted ones too, from an id on.
+// InstanceProjects iterates over the projects that have instances, deleted ones or usage records, from an id on.
 func InstanceProjects(r state.Reader, from structs.ProjectID) iter.Seq[structs.ProjectID] {
 	return func(yield func(structs.ProjectID) bool) {
 		for at := from; ; {
@@ -98,6 +98,10 @@ func InstanceProjects(r state.Reader, from structs.ProjectID) iter.Seq[structs.P
 					next = append(next, i.ProjectID)
 					break
 				}
+			}
+			for u := range usageRecordTable.ScanFrom(r, "project", string(at)) {
+				next = append(next, u.ProjectID)
+				break
 			}
 			if len(next) == 0 || !yield(slices.Min(next)) {
 				return

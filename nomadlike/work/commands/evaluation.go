@@ -219,6 +219,7 @@ var Reap = fsm.Register(17, "reap", func(tx *state.Txn, r *instances.ReapRequest
 	}
 	for _, id := range r.Instances {
 		if ins := instances.GetInstance(tx, id); ins != nil && ins.Deleted() && !ins.Cleanup {
+			instances.KeepUsage(tx, ins)
 			instances.DeleteInstance(tx, id)
 		}
 	}

@@ -135,8 +135,8 @@ func (p period) usage(i *instances.Instance) instanceUsage {
 }
 
 // instancesIn returns a page of the instances that existed in the period, ordered by project and
-// id. The project "" is all projects. Deleted instances are included until their records are
-// removed. Clients can choose the page from 2.40 on.
+// id. The project "" is all projects. It refuses a period for which records of deleted
+// instances are gone. Clients can choose the page from 2.40 on.
 func instancesIn(r *httpapi.Request, p period, project structs.ProjectID) ([]*instances.Instance, httpapi.Page, error) {
 	page, err := r.Page()
 	if err != nil {
@@ -145,6 +145,11 @@ func instancesIn(r *httpapi.Request, p period, project structs.ProjectID) ([]*in
 	rd, err := r.Core.Read(r.Context())
 	if err != nil {
 		return nil, page, err
+	}
+	if since := instances.GetUsageHorizon(rd).Since; since != 0 && p.start.Before(since.Time()) {
+		first := since.Time().Add(time.Second - 1).Format("2006-01-02T15:04:05")
+		return nil, page, httpapi.BadRequest("Invalid start time. The records of deleted instances before %s are "+
+			"gone: choose that time or a later one as the start.", first)
 	}
 	after, err := usageMarker(r, rd, page.Marker)
 	if err != nil {
@@ -159,7 +164,10 @@ func instancesIn(r *httpapi.Request, p period, project structs.ProjectID) ([]*in
 		if len(found) == page.Limit {
 			break
 		}
-		found = append(found, p.projectPage(rd, id, after, page.Limit-len(found))...)
+		limit := page.Limit - len(found)
+		some := slices.Concat(p.projectPage(rd, id, after, limit), p.recordedPage(rd, id, after, limit))
+		slices.SortFunc(some, byProject)
+		found = append(found, some[:min(limit, len(some))]...)
 	}
 	return found, page, state.Interrupted(r.Context())
 }
@@ -197,12 +205,34 @@ func (p period) projectPage(rd state.Reader, project structs.ProjectID, after *i
 	return found[:min(limit, len(found))]
 }
 
+// recordedPage is projectPage for the instances of which only a usage record is left.
+func (p period) recordedPage(rd state.Reader, project structs.ProjectID, after *instances.Instance,
+	limit int) (found []*instances.Instance) {
+	var from structs.InstanceID
+	if after.ProjectID == project {
+		from = after.ID
+	}
+	for u := range instances.UsageRecords(rd, project, from) {
+		if len(found) == limit {
+			break
+		}
+		// An orphan that was adopted is an instance again.
+		if i := u.Instance(); p.has(i) && byProject(after, i) < 0 && instances.GetInstance(rd, u.ID) == nil {
+			found = append(found, i)
+		}
+	}
+	return found
+}
+
 // usageMarker returns the instance after which a page begins. Without a marker it precedes all others.
 func usageMarker(r *httpapi.Request, rd state.Reader, marker string) (*instances.Instance, error) {
 	if marker == "" {
 		return &instances.Instance{}, nil
 	}
 	i := instances.GetInstance(rd, structs.InstanceID(marker))
+	if u := instances.GetUsageRecord(rd, structs.InstanceID(marker)); i == nil && u != nil {
+		i = u.Instance()
+	}
 	if i == nil || !r.Can(policy.SeeProject, policy.Target{ProjectID: i.ProjectID}) {
 		return nil, httpapi.MarkerNotFound(marker)
 	}

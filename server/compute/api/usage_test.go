@@ -6,9 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/compute/api/apitest"
 )
@@ -200,4 +203,34 @@ func TestUsageAuditLogOfRuns(t *testing.T) {
 		t); a["instance_usage_audit_log"].(map[string]any)["num_hosts_done"] != 0.0 {
 		t.Errorf("another period: %v", a)
 	}
+}
+
+func TestUsageOutlastsDeletedInstances(t *testing.T) {
+	t.Parallel()
+	c := stopped(t)
+	c.lived("a", aliceProject, "08:00", "09:30")
+	c.lived("b", aliceProject, "10:00", "")
+	c.lived("c", aliceProject, "10:00", "11:00")
+	c.lived("d", bobProject, "10:00", "11:00")
+	const url = "/os-simple-tenant-usage?detailed=1&"
+	reports := func() (all []string) {
+		for _, page := range []string{"", "&limit=2", "&limit=1&marker=a", "&limit=1&marker=b", "&marker=c"} {
+			all = append(all, string(c.want(200, "admin", "2.40", "GET", url+day+page, nil).body))
+		}
+		return all
+	}
+	before := reports()
+	_, err := commands.Reap.Propose(t.Context(), c.Core,
+		&instances.ReapRequest{Instances: []structs.InstanceID{"a", "c", "d"}})
+	require.NoError(t, err)
+	require.Nil(t, instances.GetInstance(c.Core.Stale(), "d"))
+	require.Equal(t, before, reports())
+
+	end := instances.GetUsageRecord(c.Core.Stale(), "c").TerminatedAt
+	_, err = instances.UsageForget.Propose(t.Context(), c.Core, &instances.UsageForgetRequest{Before: end, Limit: 9})
+	require.NoError(t, err)
+	c.refused(400, "Invalid start time. The records of deleted instances before 2026-03-31T09:30:00 are gone: "+
+		"choose that time or a later one as the start.", "admin", "2.40", "GET", url+day, nil)
+	later := c.want(200, "admin", "2.40", "GET", url+"start=2026-03-31T09:30:00", nil)
+	require.Contains(t, string(later.body), `"instance_id":"c"`)
 }

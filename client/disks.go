@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -158,6 +159,9 @@ func receiveDisks(st rpc.Stream, dir string) (err error) {
 func (in *incoming) begin(dir string, c *instances.DiskChunk) (err error) {
 	if in.f != nil || c.Name != filepath.Base(c.Name) || c.Name == ".." || c.Name == "." {
 		return structs.Errorf(structs.KindInvalid, "invalid name %q of a disk", c.Name)
+	}
+	if err := diskspace.Check(dir, c.Size); err != nil {
+		return structs.Errorf(structs.KindNoCapacity, "cannot store a disk: %w", err)
 	}
 	in.f, err = os.OpenFile(filepath.Join(dir, c.Name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	in.sum, in.left = sha256.New(), c.Size

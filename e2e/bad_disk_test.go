@@ -53,7 +53,8 @@ func TestHungDisk(t *testing.T) {
 	}
 }
 
-// The whole data directory is full. The server starts, says so, and works again when there is room.
+// The whole data directory is full, and the log has used up its own room. The server starts, says so,
+// and works again when there is room.
 func TestStartWithFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"bolt", "wal"} {
@@ -75,6 +76,7 @@ func TestStartWithFullDisk(t *testing.T) {
 			awaitOutput(a, "entering leader state")
 			in.run(codeBlocks(t, operatingPage, "The first administrator")[0])
 			a.stop()
+			require.NoError(t, os.Remove(filepath.Join(a.dir, "server", "raft", "spare")))
 			filler := filepath.Join(a.dir, "filler")
 			require.ErrorIs(t, os.WriteFile(filler, make([]byte, 64<<20), 0o600), syscall.ENOSPC)
 			a.start()

@@ -38,6 +38,8 @@ func TestFullDisk(t *testing.T) {
 	filler := filepath.Join(full.dir, "server", "raft", "filler")
 	require.ErrorIs(t, os.WriteFile(filler, make([]byte, 64<<20), 0o600), syscall.ENOSPC)
 	require.Eventually(t, func() bool {
+		_ = os.Truncate(filepath.Join(filepath.Dir(filler), "spare"), 0) // the log's own room would last for long
+		_ = os.WriteFile(filler, make([]byte, 64<<20), 0o600)
 		err := f.cloud.get(full.url()+"/v1/agent/health", new(any))
 		return err != nil && strings.Contains(err.Error(), "cannot write to its disk")
 	}, 2*time.Minute, 100*time.Millisecond)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -52,9 +51,6 @@ type Config struct {
 	Backoff time.Duration
 	// Stall is the time without data after which a stream counts as broken. Default 30 s.
 	Stall time.Duration
-	// ReserveBytes is the space that always remains free on the file system. Default 64 MiB; a
-	// negative value means 0.
-	ReserveBytes int64
 	// Logger may be nil.
 	Logger hclog.Logger
 }
@@ -104,7 +100,6 @@ type Cache struct {
 	cfg     Config
 	log     hclog.Logger
 	flights group
-	free    func(dir string) (int64, error) // returns the free bytes on dir's file system; replaced in tests
 
 	mu      sync.Mutex
 	refs    map[string]int  // number of users by path; files with users are not removed
@@ -140,7 +135,6 @@ func New(cfg Config) (*Cache, error) {
 	cfg.Backoff = orDefault(cfg.Backoff, 200*time.Millisecond)
 	cfg.Stall = orDefault(cfg.Stall, 30*time.Second)
 	cfg.Attempts = orDefault(cfg.Attempts, 5)
-	cfg.ReserveBytes = max(orDefault(cfg.ReserveBytes, 64<<20), 0)
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
@@ -152,7 +146,7 @@ func New(cfg Config) (*Cache, error) {
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return nil, fmt.Errorf("image cache: %w", err)
 	}
-	c := &Cache{cfg: cfg, log: cfg.Logger, free: diskspace.Free, refs: map[string]int{}}
+	c := &Cache{cfg: cfg, log: cfg.Logger, refs: map[string]int{}}
 	return c, c.clearPartial()
 }
 

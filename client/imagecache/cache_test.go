@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -199,8 +200,8 @@ func TestGetAfterCanceledFetch(t *testing.T) {
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	s := &source{}
-	c := newCache(t, s, func(cfg *Config) { cfg.ReserveBytes = 10 << 20 })
-	c.free = func(string) (int64, error) { return 15 << 20, nil }
+	c := newCache(t, s, nil)
+	c.leave(t, func() int64 { return 5 << 20 })
 	img := image(s.add([]byte("x")), 6<<20, "raw")
 	_, err := c.Get(t.Context(), img, []string{"raw"})
 	require.True(t, structs.IsKind(err, structs.KindNoCapacity), "%v", err)
@@ -213,12 +214,12 @@ func TestDiskFull(t *testing.T) {
 func TestUnusedImagesAreRemovedForNewOnes(t *testing.T) {
 	t.Parallel()
 	s := &source{}
-	c := newCache(t, s, func(cfg *Config) { cfg.ReserveBytes = -1 })
+	c := newCache(t, s, nil)
 	const size = 1 << 20
-	c.free = func(string) (int64, error) {
-		_, total, err := c.files()
-		return 5*size - total, err
-	}
+	c.leave(t, func() int64 {
+		_, total, _ := c.files()
+		return 5*size - total
+	})
 	sums, paths := map[string]string{}, map[string]string{}
 	get := func(name string) error {
 		data := bytes.Repeat([]byte(name[:1]), size)
@@ -365,4 +366,11 @@ func TestNewNeedsAFetch(t *testing.T) {
 	t.Parallel()
 	_, err := New(Config{Dir: t.TempDir()})
 	require.ErrorContains(t, err, "Config.Fetch")
+}
+
+// leave gives the cache's disk a reserve of 10 MiB, and so many free bytes above it.
+func (c *Cache) leave(t *testing.T, above func() int64) {
+	t.Cleanup(diskspace.Pretend(c.cfg.Dir, func() diskspace.Space {
+		return diskspace.Space{Total: 30 << 20, Free: 10<<20 + above()}
+	}))
 }

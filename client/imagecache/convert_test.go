@@ -228,7 +228,7 @@ func TestConversionNeedsSpace(t *testing.T) {
 	c := newCache(t, s, func(cfg *Config) {
 		cfg.QemuImg = script(t, `case $1 in info) echo '{"virtual-size": 999999999999}';; *) exit 1;; esac`)
 	})
-	c.free = func(string) (int64, error) { return 1 << 30, nil }
+	c.leave(t, func() int64 { return 1 << 30 })
 	_, err := c.Get(t.Context(), image(s.add(data), len(data), "vmdk"), []string{"raw"})
 	require.True(t, structs.IsKind(err, structs.KindNoCapacity), "%v", err)
 	require.Contains(t, err.Error(), "convert image i to raw")
@@ -238,7 +238,7 @@ func TestHolesNeedNoSpaceInConversion(t *testing.T) {
 	t.Parallel()
 	qemuImg(t)
 	s, data := &source{}, append([]byte("data"), make([]byte, 16<<20-4)...)
-	c := newCache(t, s, func(cfg *Config) { cfg.ReserveBytes = -1 })
+	c := newCache(t, s, nil)
 	img := image(s.add(data), len(data), "raw")
 	original, err := c.Get(t.Context(), img, []string{"raw"})
 	require.NoError(t, err)
@@ -246,7 +246,7 @@ func TestHolesNeedNoSpaceInConversion(t *testing.T) {
 	if st, err := os.Stat(original.Path); err != nil || onDisk(st) >= st.Size() {
 		testtool.Missing(t, "the file system shows no holes")
 	}
-	c.free = func(string) (int64, error) { return 8 << 20, nil }
+	c.leave(t, func() int64 { return 8 << 20 })
 	converted, err := c.Get(t.Context(), img, []string{"qcow2"})
 	require.NoError(t, err)
 	converted.Release()
@@ -266,9 +266,9 @@ func TestDecompressionBomb(t *testing.T) {
 	data := read(t, packed)
 	require.Less(t, len(data), inside/50)
 	s := &source{}
-	c := newCache(t, s, func(cfg *Config) { cfg.ReserveBytes = -1 })
+	c := newCache(t, s, nil)
 	free := int64(inside / 2)
-	c.free = func(string) (int64, error) { return free, nil }
+	c.leave(t, func() int64 { return free })
 	img := image(s.add(data), len(data), "qcow2")
 	_, err = c.Get(t.Context(), img, []string{"raw"})
 	require.True(t, structs.IsKind(err, structs.KindNoCapacity), "%v", err)

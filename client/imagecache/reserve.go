@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -52,15 +53,15 @@ func (c *Cache) freeSpace(bytes int64) bool {
 func (c *Cache) tryReserve(n int64, what string) (p *reservation, short int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	free, err := c.free(c.cfg.Dir)
+	space, err := diskspace.Measure(c.cfg.Dir)
 	if err != nil {
 		return nil, 0, fmt.Errorf("image cache: %w", err)
 	}
-	if short := n - (free - c.pending - c.cfg.ReserveBytes); short > 0 {
+	if short := n - (space.Free - c.pending - space.Reserve()); short > 0 {
 		return nil, short, structs.Errorf(structs.KindNoCapacity,
 			"not enough disk space to %s: %s needed; the image cache %s has %s free, of which %s are reserved for "+
 				"other images and %s must remain free",
-			what, mib(n), c.cfg.Dir, mib(free), mib(c.pending), mib(c.cfg.ReserveBytes))
+			what, mib(n), c.cfg.Dir, mib(space.Free), mib(c.pending), mib(space.Reserve()))
 	}
 	c.pending += n
 	return &reservation{c, n}, 0, nil

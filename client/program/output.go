@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 )
 
@@ -84,6 +85,9 @@ func (o *output) add(all []segment, to segment, data []byte) error {
 		} else if s.end == to.start && s.end-s.start < segmentSize && i == len(all)-1 {
 			to.start = s.start
 		}
+	}
+	if err := diskspace.Check(o.dir, int64(len(data))); err != nil {
+		return err
 	}
 	f, err := os.OpenFile(o.path(to), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 )
 
 func TestOutput(t *testing.T) {
@@ -36,4 +38,18 @@ func TestOutput(t *testing.T) {
 	files, _, err := o.segments()
 	require.NoError(t, err)
 	require.Len(t, files, 8)
+}
+
+func TestOutputLeavesTheReserve(t *testing.T) {
+	t.Parallel()
+	o := &output{dir: t.TempDir()}
+	undo := diskspace.Pretend(o.dir, func() diskspace.Space { return diskspace.Space{Total: 300, Free: 102} })
+	_, err := o.write(0, []byte("lost"), true)
+	undo()
+	require.ErrorAs(t, err, new(*diskspace.FullError))
+	_, err = o.write(4, []byte("kept"), false)
+	require.NoError(t, err)
+	out, err := o.read(0)
+	require.NoError(t, err)
+	require.Equal(t, "[kilonova: 4 bytes are missing]\nkept", string(out.Data))
 }

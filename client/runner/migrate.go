@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
@@ -116,8 +117,11 @@ func stepExport(ctx context.Context, j *job) (instances.PowerState, error) {
 	if err := j.supplySecrets(ctx, j.spec()); err != nil {
 		return j.power(ctx), err
 	}
-	if _, err := j.r.cfg.Driver.ExportDisks(ctx, &driver.MigrateRequest{
-		InstanceRef: *j.ref(), DiskDir: dir}); err != nil {
+	err := diskspace.GuardFreeing(ctx, dir, func(ctx context.Context) error {
+		_, err := j.r.cfg.Driver.ExportDisks(ctx, &driver.MigrateRequest{InstanceRef: *j.ref(), DiskDir: dir})
+		return err
+	})
+	if err != nil {
 		return j.power(ctx), err
 	}
 	return instances.PowerShutdown, os.WriteFile(done, nil, 0o600)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -61,8 +62,10 @@ func stepSnapshot(ctx context.Context, j *job) (instances.PowerState, error) {
 			return j.power(ctx), err
 		}
 	}
-	err := j.r.cfg.Driver.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *j.ref(), Path: j.snapshotFile(),
-		Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce(), Key: string(j.work.ImageKey)})
+	err := diskspace.Guard(ctx, j.r.cfg.Scratch, func(ctx context.Context) error {
+		return j.r.cfg.Driver.Snapshot(ctx, &driver.SnapshotRequest{InstanceRef: *j.ref(), Path: j.snapshotFile(),
+			Format: j.snapshotFormat(), Quiesce: j.work.Instance.MustQuiesce(), Key: string(j.work.ImageKey)})
+	})
 	if err != nil {
 		_ = os.Remove(j.snapshotFile())
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/clip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -618,6 +619,9 @@ func classify(err error) (text string, k structs.Kind, retryable bool) {
 	k = structs.KindOf(Translate(err))
 	if errors.Is(err, context.DeadlineExceeded) {
 		k = structs.KindTimeout
+	}
+	if errors.As(err, new(*diskspace.FullError)) {
+		k = structs.KindNoCapacity
 	}
 	var de *driver.Error
 	if errors.As(err, &de) {

@@ -28,7 +28,11 @@ func (a *Agent) backUp(ctx context.Context, s Store, as *volumes.Assignment) err
 		return err
 	}
 	defer discard(index)
-	format, err := a.readBackup(ctx, s, as, data, index)
+	var format string
+	err = a.fillScratch(ctx, func(ctx context.Context) (err error) {
+		format, err = a.readBackup(ctx, s, as, data, index)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -288,7 +289,7 @@ func (a *Agent) upload(ctx context.Context, s Store, as *volumes.Assignment) err
 	if err != nil {
 		return err
 	}
-	err = copierOf(s).Read(ctx, disk, file)
+	err = a.fillScratch(ctx, func(ctx context.Context) error { return copierOf(s).Read(ctx, disk, file) })
 	release()
 	if err != nil {
 		return err
@@ -303,6 +304,15 @@ func (a *Agent) scratch(id structs.ImageID) (*os.File, error) {
 	}
 	// The prefix makes the runner remove the file if this process is killed.
 	return os.OpenFile(filepath.Join(a.cfg.Scratch, "snapshot-"+string(id)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+}
+
+// fillScratch runs work that writes to files of scratch. It is KindNoCapacity if they reach the disk's reserve.
+func (a *Agent) fillScratch(ctx context.Context, work func(context.Context) error) error {
+	err := diskspace.Guard(ctx, a.cfg.Scratch, work)
+	if full, ok := errors.AsType[*diskspace.FullError](err); ok {
+		return structs.Errorf(structs.KindNoCapacity, "the host has no room for a copy of the volume: %w", full)
+	}
+	return err
 }
 
 func discard(f *os.File) {

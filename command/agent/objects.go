@@ -4,7 +4,6 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -29,14 +28,7 @@ func (a *agent) openObjects(dataDir string) error {
 	o, dir := &a.config.Server.S3, filepath.Join(dataDir, "objects")
 	store, err := objectstore.New(objectstore.Config{ID: a.server.ID(), Dir: dir, Peers: a.server.AllPeers,
 		Pool: a.pool, Copies: o.Copies, Reserve: int64(o.ReserveMiB) << 20, Verify: o.VerifyInterval,
-		Logger: a.logger.Named("objects"),
-		Free: func() (int64, error) {
-			_, free, err := diskspace.Of(dir)
-			if err != nil { // it is made with the first object
-				_, free, err = diskspace.Of(dataDir)
-			}
-			return free, err
-		}}, a.server)
+		Logger: a.logger.Named("objects")}, a.server)
 	if err != nil {
 		return err
 	}

@@ -101,7 +101,8 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 		check.Text, check.Cure = err.Error(), h.cureReach(owner)
 		return check, false
 	}
-	_, free, err := h.storage.space(ctx)
+	total, free, err := h.storage.space(ctx)
+	reserve := h.cfg.reserve(total)
 	_, noTool := exec.LookPath(h.cfg.QemuImg)
 	unsafe := h.cfg.checkSharing(ctx)
 	switch {
@@ -115,12 +116,12 @@ func (h *host) checkDisk(ctx context.Context, owner fileOwner) (check driver.Hos
 	case noTool != nil:
 		check.Text = fmt.Sprintf("the program %s, which makes disks, is missing", h.cfg.QemuImg)
 		check.Cure = packaging.KindOf(h.root).Install("qemu-utils", "qemu-img")
-	case free < h.cfg.MinFreeMiB*mib:
-		check.Text = fmt.Sprintf("less than %d MiB are free for disks (min_free_disk_mib): the host takes no "+
-			"instances, and guests pause when they cannot write; delete instances or enlarge the storage",
-			h.cfg.MinFreeMiB)
+	case free < reserve:
+		check.Text = fmt.Sprintf("less than %d MiB are free for disks (the reserve, or min_free_disk_mib): the "+
+			"host takes no instances, and guests pause when they cannot write; delete instances or enlarge the storage",
+			reserve/mib)
 	default:
-		check = passed("disk", fmt.Sprintf("at least %d MiB are free for disks", h.cfg.MinFreeMiB))
+		check = passed("disk", fmt.Sprintf("at least %d MiB are free for disks", reserve/mib))
 	}
 	return check, err == nil
 }

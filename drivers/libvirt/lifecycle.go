@@ -237,7 +237,10 @@ func (d *Driver) Destroy(ctx context.Context, req *driver.DestroyRequest) error 
 	if err != nil {
 		return err
 	}
-	if err := h.fences.Admit(req.InstanceRef, g.generation()); err != nil {
+	// A full disk may have no room for the record until this call has freed some.
+	if err := h.fences.Admit(req.InstanceRef, g.generation()); isKind(err, driver.KindExhausted) {
+		defer func() { _ = h.fences.Admit(req.InstanceRef, 0) }()
+	} else if err != nil {
 		return err
 	}
 	if g != nil {

@@ -139,7 +139,7 @@ func TestBackupJobEndsEarly(t *testing.T) {
 	spec.Volumes = []driver.Volume{volume.Volume}
 	started := h.create(spec).StartedAt
 	var free atomic.Int64
-	h.host.spaceOf = func(string) (int64, int64, error) { return 0, free.Load(), nil }
+	h.host.spaceOf = func(string) (int64, int64, error) { return 2 * gib, free.Load(), nil }
 	open := func(ctx context.Context) error {
 		req := &driver.OpenDisksRequest{Spec: next(spec), Names: []string{driver.RootDisk, volume.ID}}
 		return h.OpenDisks(ctx, req, func(ctx context.Context, _ *driver.OpenedDisks) error {

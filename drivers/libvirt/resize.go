@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -159,12 +158,14 @@ func (h *host) keepDisks(ctx context.Context, g *guest, operation string) error 
 	if err := os.MkdirAll(fresh, 0o700); err != nil {
 		return err
 	}
-	needed := h.cfg.MinFreeMiB * mib // other guests pause if the file system fills up
+	var needed int64
 	for _, path := range files {
 		needed += usedBytes(path)
 	}
-	if _, free, err := diskspace.Of(fresh); err == nil && free < needed {
-		return fmt.Errorf("%d MiB are needed and %d MiB are free: %w", needed/mib, free/mib, syscall.ENOSPC)
+	if space, err := diskspace.Measure(fresh); err == nil { // other guests pause if the file system fills up
+		if err := space.Check(needed, h.cfg.MinFreeMiB*mib); err != nil {
+			return err
+		}
 	}
 	for name, path := range files {
 		if err := clone(ctx, path, filepath.Join(fresh, name)); err != nil {

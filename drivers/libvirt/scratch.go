@@ -198,20 +198,21 @@ func (o *opening) makeScratch(ctx context.Context, files []*scratch, mustFit boo
 	return err
 }
 
-// checkSpace returns ErrExhausted unless so many bytes are free above min_free_disk_mib.
+// checkSpace returns ErrExhausted unless so many bytes are free above the reserve.
 func (o *opening) checkSpace(needed int64) error {
 	cfg := o.host.cfg
-	_, free, err := o.host.spaceOf(o.guest.folder.path())
+	total, free, err := o.host.spaceOf(o.guest.folder.path())
+	keep := cfg.reserve(total)
 	switch {
-	case err != nil || free-needed >= cfg.MinFreeMiB*mib:
+	case err != nil || free-needed >= keep:
 		return err
 	case needed == 0:
 		return driver.Errorf(driver.KindExhausted, "%s: the copy was ended, because %s has only %d MiB free "+
-			"(min_free_disk_mib is %d)", o.what(), cfg.InstancesDir, free/mib, cfg.MinFreeMiB)
+			"and must keep %d", o.what(), cfg.InstancesDir, free/mib, keep/mib)
 	}
 	return driver.Errorf(driver.KindExhausted, "%s: a copy of the running guest's disks needs %d MiB in %s, which has "+
-		"%d MiB free and must keep %d (min_free_disk_mib); free space there, or stop the instance first", o.what(),
-		(needed+mib-1)/mib, cfg.InstancesDir, free/mib, cfg.MinFreeMiB)
+		"%d MiB free and must keep %d; free space there, or stop the instance first", o.what(),
+		(needed+mib-1)/mib, cfg.InstancesDir, free/mib, keep/mib)
 }
 
 // watchSpace returns a context that ends when the free space falls below the limit, and the function that ends

@@ -34,8 +34,8 @@ type StorageConfig struct {
 	// SharedStorage says that other hosts see instances_dir under the same path, each in a directory of
 	// its own on one file system. A live migration between such hosts copies no disks.
 	SharedStorage bool `json:"shared_storage"`
-	// MinFreeMiB is the free space in instances_dir below which the host takes no more instances.
-	// Default: 256.
+	// MinFreeMiB is the free space in instances_dir below which the host takes no more instances, if that
+	// is more than the disk's own reserve.
 	MinFreeMiB int64 `json:"min_free_disk_mib"`
 	// TPMStateDir is where libvirt keeps the state of virtual TPMs. Default: /var/lib/libvirt/swtpm.
 	TPMStateDir string `json:"tpm_state_dir"`
@@ -43,11 +43,15 @@ type StorageConfig struct {
 
 func (c *StorageConfig) setDefaults() {
 	c.ImagesType = cmp.Or(c.ImagesType, "qcow2")
-	c.MinFreeMiB = cmp.Or(c.MinFreeMiB, 256)
 	if c.RBDPool != "" {
 		c.CephConf = cmp.Or(c.CephConf, "/etc/ceph/ceph.conf")
 	}
 	c.TPMStateDir = cmp.Or(c.TPMStateDir, "/var/lib/libvirt/swtpm")
+}
+
+// reserve returns the bytes that must stay free in a storage of a size.
+func (c *StorageConfig) reserve(total int64) int64 {
+	return max(diskspace.Space{Total: total}.Reserve(), c.MinFreeMiB*mib)
 }
 
 func (c *StorageConfig) check() error {

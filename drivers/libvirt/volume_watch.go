@@ -12,6 +12,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
@@ -92,14 +93,14 @@ func (h *host) protectVolumes(ctx context.Context, id string) {
 }
 
 // tendVolumes disconnects unused iSCSI and NVMe volumes, gives the NBD disks of a running guest their
-// reconnect delay, and resumes a guest that an I/O error of a volume has paused. It returns an error if it
-// has to be called again.
+// reconnect delay, and resumes a guest that an I/O error has paused. It returns an error if it has to be
+// called again.
 func (h *host) tendVolumes(ctx context.Context, id string) error {
 	if err := h.releaseUnits(ctx, id); err != nil { // the sweep brings the instance back
 		h.log.Warn("volume not disconnected", "instance_id", id, "error", err)
 	}
 	g, err := h.find(ctx, id)
-	if err != nil || g == nil || len(g.volumes) == 0 {
+	if err != nil || g == nil {
 		h.watch.resumes.Delete(id)
 		h.watch.warnings.Delete(id)
 		h.watch.changedPaths.Delete(id)
@@ -111,6 +112,9 @@ func (h *host) tendVolumes(ctx context.Context, id string) error {
 	}
 	if err != nil || p.state != golibvirt.DomainRunning && !p.ioError() {
 		return err
+	}
+	if len(g.volumes) == 0 && !p.ioError() {
+		return removeFiles(g.folder.held())
 	}
 	if err := h.checkNotMigrating(ctx, g); err != nil {
 		return err
@@ -165,7 +169,7 @@ func (h *host) checkPath(ctx context.Context, g *guest, disk *libvirtxml.DomainD
 	return false, checkServer(ctx, disk)
 }
 
-// resumeAfterError resumes a guest whose failed disks are all volumes, when their servers answer.
+// resumeAfterError resumes a guest when the servers of its failed volumes answer, and its failed local disks have room.
 // QEMU repeats the failed requests, and pauses the guest again if they still fail.
 func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
 	if isFile(g.folder.held()) {
@@ -177,8 +181,11 @@ func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
 	}
 	for _, f := range failed {
 		i := slices.IndexFunc(g.volumes, func(d libvirtxml.DomainDisk) bool { return d.Target.Dev == f.Disk })
-		if i < 0 {
-			return nil
+		if i < 0 { // only a lack of space pauses a guest for a local disk
+			if err := h.checkRoomToResume(ctx); err != nil {
+				return err
+			}
+			continue
 		}
 		if held, err := h.checkPath(ctx, g, &g.volumes[i]); held || err != nil {
 			return err
@@ -187,9 +194,19 @@ func (h *host) resumeAfterError(ctx context.Context, g *guest) error {
 	if !h.watch.resumes.allow(g.id, time.Now()) {
 		return errors.New("the guest was resumed a moment ago")
 	}
-	h.log.Info("resuming a guest after an I/O error of a volume", "instance_id", g.id)
+	h.log.Info("resuming a guest after an I/O error of a disk", "instance_id", g.id)
 	h.watch.add(g.id)
 	return do(ctx, h.slow, describe("unpause", g.id), func(s *session) error { return s.DomainResume(g.domain) })
+}
+
+// checkRoomToResume returns an error while the storage of the local disks is full. It waits for more than a few free
+// blocks, which the guest would take from the agent at once.
+func (h *host) checkRoomToResume(ctx context.Context) error {
+	total, free, err := h.storage.space(ctx)
+	if err == nil && (diskspace.Space{Total: total, Free: free}).Exhausted(0) {
+		return errors.New("the storage of the disks is full")
+	}
+	return err
 }
 
 // diskErrors returns the disks of a running guest whose last request has failed.

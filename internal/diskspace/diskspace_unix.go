@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Of returns the size of a directory's file system and its free part, in bytes.
-func Of(dir string) (total, free int64, err error) {
+func measureFileSystem(dir string) (total, free int64, err error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return 0, 0, os.NewSyscallError("statfs "+dir, err)

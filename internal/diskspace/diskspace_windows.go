@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Of returns the size of a directory's volume and the part that is free for this user, in bytes.
-func Of(dir string) (total, free int64, err error) {
+// measureFileSystem returns the size of a directory's volume and the part that is free for this user.
+func measureFileSystem(dir string) (total, free int64, err error) {
 	name, err := windows.UTF16PtrFromString(strings.TrimRight(dir, `\/`) + `\`) // a share needs the separator
 	if err != nil {
 		return 0, 0, err

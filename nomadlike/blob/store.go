@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/internal/clock"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -76,6 +77,12 @@ func (s *Store) clearStaging() error {
 		s.log.Info("removed an unfinished upload", "file", e.Name())
 	}
 	return nil
+}
+
+// NearlyFull reports whether the store's disk is near its reserve.
+func (s *Store) NearlyFull() bool {
+	space, err := diskspace.Measure(s.dir)
+	return err == nil && space.NearlyFull()
 }
 
 // valid reports whether sha has the form of a blob's name. Other strings must never become part of

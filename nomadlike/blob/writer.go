@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -70,13 +71,17 @@ func diskError(err error) error {
 	return fmt.Errorf("image store: %w", err)
 }
 
-// Write appends p to the blob. After an error all further calls fail, and so does Commit. A full
-// disk is KindNoCapacity.
+// Write appends p to the blob. After an error all further calls fail, and so does Commit. A disk
+// that has only its reserve left is KindNoCapacity.
 func (w *Writer) Write(p []byte) (int, error) {
 	if w.done {
 		return 0, os.ErrClosed
 	}
 	if w.err != nil {
+		return 0, w.err
+	}
+	if err := diskspace.Check(w.store.dir, int64(len(p))); err != nil {
+		w.err = diskError(err)
 		return 0, w.err
 	}
 	w.hashes.write(p) // a short write makes the hashes wrong, but is an error that ends the upload

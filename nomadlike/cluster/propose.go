@@ -29,6 +29,9 @@ func (s *Server) Propose(ctx context.Context, typ fsm.Type, body []byte) (uint64
 	if err != nil {
 		return 0, nil, err
 	}
+	if err := s.checkRoom(ctx, typ, body); err != nil {
+		return 0, nil, err
+	}
 	req := structs.ProposeRequest{Type: uint16(typ), Body: body}
 	for attempt := 0; ; attempt++ {
 		if req.Repeat {

@@ -170,8 +170,9 @@ type Server struct {
 	current atomic.Bool // the last read has succeeded
 	stalls  stalls
 
-	tooFewDisks atomic.Bool // see watchPeers
-	clock       *clock.Guard
+	tooFewDisks   atomic.Bool // see watchPeers
+	tooLittleRoom atomic.Bool // see watchPeers
+	clock         *clock.Guard
 
 	usedFormat atomic.Uint32 // see format
 	identities identityLease

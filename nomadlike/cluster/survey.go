@@ -64,6 +64,7 @@ func (s *Server) watchPeers(ctx context.Context) {
 		all := s.quickSurvey(ctx)
 		good, bad, quorum := countDisks(all)
 		s.tooFewDisks.Store(bad > 0 && good < quorum)
+		s.tooLittleRoom.Store(lacksRoom(all))
 		s.compareClocks(all)
 	}
 }
@@ -103,6 +104,9 @@ func (s *Server) identity() *structs.ServerIdentity {
 		id.Check = *check
 	}
 	id.BadDisk = s.node.DiskError() != nil
+	space := s.diskSpace()
+	id.DiskTotal, id.DiskFree = space.Total, space.Free
+	id.ShortOfSpace = s.node.ShortOfSpace()
 	wall := s.clock.Status()
 	id.Clock, id.ClockWitness = structs.TimeOf(wall.Now), wall.Witness
 	id.ClockStep, id.ClockHold = wall.Step, wall.Left

@@ -19,6 +19,7 @@ import (
 type disk struct {
 	logger hclog.Logger
 	closed chan struct{}
+	spare  spare
 
 	mu sync.Mutex
 	// err and probeErr are the results of Raft's last write and of the last probe, without file names.
@@ -39,6 +40,11 @@ func newDisk(logger hclog.Logger) *disk {
 func (d *disk) wrote(err error) error {
 	d.record(&d.err, err)
 	return err
+}
+
+// write runs a write of Raft, with the spare room if it needs that, and records the result.
+func (d *disk) write(write func() error) error {
+	return d.wrote(d.timed(func() error { return d.spare.use(write) }))
 }
 
 // record stores a result in a field of d. It logs without the lock, because the log may be on the
@@ -75,7 +81,7 @@ func (d *disk) close() { close(d.closed) }
 // meantime, insist ends the calling goroutine: to return would let Raft act on a term that was not
 // saved.
 func (d *disk) insist(write func() error) error {
-	for d.wrote(d.timed(write)) != nil {
+	for d.write(write) != nil {
 		t := time.NewTimer(250 * time.Millisecond)
 		select {
 		case <-t.C:
@@ -122,10 +128,15 @@ func (l watchedLogs) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 
 // StoreLogs stores entries. Raft returns the error to the proposers of the entries.
 func (l watchedLogs) StoreLogs(es []*raft.Log) error {
-	if err := l.disk.wrote(l.disk.timed(func() error { return l.LogStore.StoreLogs(es) })); err != nil {
+	if err := l.disk.write(func() error { return l.LogStore.StoreLogs(es) }); err != nil {
 		return structs.Errorf(structs.KindUnavailable, "the server cannot write to its disk: %w", reason(err))
 	}
 	return nil
+}
+
+// DeleteRange removes entries, for which both stores need some room.
+func (l watchedLogs) DeleteRange(from, to uint64) error {
+	return l.disk.spare.use(func() error { return l.LogStore.DeleteRange(from, to) })
 }
 
 // watchedStable stores Raft's term and vote. Its writes block until they succeed.

@@ -85,7 +85,14 @@ func (d *disk) watch(ctx context.Context, limit time.Duration) {
 func (d *disk) probe(ctx context.Context, dir string) {
 	data := make([]byte, probeBytes)
 	once := func() {
-		d.record(&d.probeErr, d.timed(func() error { return writeProbe(filepath.Join(dir, "probe"), data) }))
+		d.record(&d.probeErr, d.timed(func() error {
+			d.spare.refill()
+			err := writeProbe(filepath.Join(dir, "probe"), data)
+			if isFull(err) && d.spare.size() >= probeBytes { // the log can still be written
+				return nil
+			}
+			return err
+		}))
 	}
 	once()
 	every(ctx, probeInterval, once)

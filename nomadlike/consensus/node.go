@@ -147,6 +147,9 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 	n := &Node{id: cfg.ID, store: cfg.Store, logs: st.logs, files: st.closer, keys: st.keys,
 		disk: newDisk(cfg.Logger.Named("raft")), logger: cfg.Logger, skip: cfg.SkipEntries}
 	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
+	if cfg.DataDir != "" && cfg.Storage == nil {
+		n.disk.spare.path = filepath.Join(cfg.DataDir, "raft", "spare")
+	}
 	var err error
 	if n.hasState, err = st.hasState(); err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
@@ -181,7 +184,7 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 		n.loops.Go(func() { every(ctx, scheduleTick, n.adaptTrailing) })
 	}
 	n.loops.Go(func() { n.disk.watch(ctx, slowWrite+rc.HeartbeatTimeout) })
-	if cfg.DataDir != "" && cfg.Storage == nil {
+	if n.disk.spare.path != "" {
 		n.loops.Go(func() { n.disk.probe(ctx, filepath.Join(cfg.DataDir, "raft")) })
 	}
 	n.batch = newBatcher(n.raft)

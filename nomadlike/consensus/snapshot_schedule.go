@@ -144,7 +144,8 @@ func (n *Node) scheduleSnapshots(ctx context.Context, interval time.Duration) {
 		if interval != 0 {
 			passed = defaultInterval // the operator has chosen the pause between snapshots
 		}
-		if n.growth.get().due(passed, early) && (!failed || passed >= defaultInterval) {
+		due := n.growth.get().due(passed, early) || n.dueForSpace(time.Since(last))
+		if due && (!failed || passed >= defaultInterval) {
 			failed = n.Snapshot() != nil // Raft logs the error
 			last, early = time.Now(), 1-rand.Float64()/5
 		}
@@ -158,7 +159,11 @@ func (n *Node) adaptTrailing() {
 	defer n.trailing.Unlock()
 	c := n.raft.ReloadableConfig()
 	// The log grows until the next call, by less than defaultTrailing.
-	want := max(n.growth.get().trailing(), n.transport.transfers.needed(n.raft.LastIndex())+defaultTrailing)
+	needed := n.transport.transfers.needed(n.raft.LastIndex())
+	want := max(n.growth.get().trailing(), needed+defaultTrailing)
+	if needed == 0 && n.tight() {
+		want = tightTrailing
+	}
 	if want != c.TrailingLogs {
 		c.TrailingLogs = want
 		_ = n.raft.ReloadConfig(c) // the other values are those that it has accepted

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 )
 
@@ -211,6 +212,16 @@ func (d *Disk) skipRest(kind string, archive io.Reader) error {
 	return d.readError(err)
 }
 
+// reserving is a temporary file that leaves the reserve of its disk free.
+type reserving struct{ file *os.File }
+
+func (r reserving) Write(p []byte) (int, error) {
+	if err := diskspace.Check(os.TempDir(), int64(len(p))); err != nil {
+		return 0, &fs.PathError{Op: "write", Path: r.file.Name(), Err: err}
+	}
+	return r.file.Write(p)
+}
+
 // openZip reads the directory of a zip archive. That is at its end, so a stream goes to a temporary file.
 func (d *Disk) openZip(seekable bool) (*zip.Reader, error) {
 	file, size := d.File, d.Total
@@ -224,7 +235,7 @@ func (d *Disk) openZip(seekable bool) (*zip.Reader, error) {
 			_ = file.Close()
 			_ = os.Remove(file.Name())
 		})
-		size, err = io.Copy(file, d.data)
+		size, err = io.Copy(reserving{file}, d.data)
 		if d.packed.err == nil && errors.As(err, new(*fs.PathError)) {
 			return nil, fmt.Errorf("a zip archive needs a temporary file: %w", err)
 		}

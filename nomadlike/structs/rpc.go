@@ -73,6 +73,11 @@ type ServerIdentity struct {
 	Images ImageCopies `codec:"images,omitempty"`
 	// BadDisk is set if writes to its disk fail, hang or take seconds.
 	BadDisk bool `codec:"disk,omitempty"`
+	// DiskTotal and DiskFree are the bytes of its data directory's file system, or 0 if they are unknown.
+	DiskTotal int64 `codec:"total,omitempty"`
+	DiskFree  int64 `codec:"free,omitempty"`
+	// ShortOfSpace is set if its disk has no room for a larger state.
+	ShortOfSpace bool `codec:"short,omitempty"`
 	// Clock is the time of the answer, or 0 if the server's program is too old to report it.
 	Clock Time `codec:"clock,omitempty"`
 	// ClockStep, ClockHold and ClockWitness are Step, Left and Witness of its clock.Status.

@@ -108,6 +108,9 @@ type call struct {
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodPost || r.Method == http.MethodPut || r.Method == http.MethodPatch {
+		r = r.WithContext(nomadlike.WithUserWrite(r.Context()))
+	}
 	c := &call{h: h, w: &recorder{ResponseWriter: w, control: http.NewResponseController(w),
 		timeout: h.opts.BodyTimeout},
 		r: r, id: newRequestID(), global: globalID(r.Header), route: "unmatched", started: time.Now()}

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -149,6 +150,25 @@ func TestVersionsOfASecret(t *testing.T) {
 			require.NoError(t, c.PutSecret(c.ctx, alice, fmt.Sprint(i), []byte("x")))
 		}
 		require.ErrorContains(t, c.PutSecret(c.ctx, alice, "more", []byte("x")), "the limit")
+	})
+}
+
+func TestOldValuesOfSecretsCount(t *testing.T) {
+	withRunners(t, func(t *testing.T, c *cloud) {
+		put := func(name string, fill byte) error {
+			return c.PutSecret(c.ctx, alice, name, bytes.Repeat([]byte{fill}, jobs.MaxSecretBytes))
+		}
+		for i := range jobs.MaxSecrets - 2 {
+			require.NoError(t, put(fmt.Sprint(i), 0))
+		}
+		for value := range byte(2) {
+			require.NoError(t, put("db", value))
+			c.run(withCommand(shopOf(0), "serve", api.FileSpec{Path: "/db", Secret: "db"}))
+		}
+		require.ErrorContains(t, put("db", 2), "with the old values")
+		require.NoError(t, put("0", 1), "no job keeps the value that this replaces")
+		require.NoError(t, c.DeleteSecret(c.ctx, alice, "0"))
+		require.NoError(t, put("db", 2))
 	})
 }
 

@@ -62,6 +62,8 @@ func New(core nomadlike.Core, o Options) *Finder {
 	f.addScan(scan{name: "servers", find: f.ofServers})
 	f.addScan(scan{name: "volume stores", find: f.scanOf(ofStores)})
 	f.addScan(scan{name: "stopped instances", find: f.scanOf(ofCrashes), ofProjects: true})
+	f.addScan(scan{name: "paused instances", find: f.scanOf(ofPauses), ofProjects: true})
+	f.addScan(scan{name: "disks of hosts", find: f.scanOf(ofHostDisks)})
 	f.addScan(scan{name: "volumes", find: f.scanOf(ofVolumeErrors), ofProjects: true})
 	f.addScan(scan{name: "load balancers", find: f.scanOf(ofBalancers), ofProjects: true})
 	f.addScan(scan{name: "backup policies", find: f.scanOf(ofPolicies), ofProjects: true})

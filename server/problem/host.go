@@ -46,6 +46,20 @@ func ofHosts(rd state.Reader, _ structs.Time) (all []problem) {
 	return append(all, ofDownHosts(rd, down)...)
 }
 
+// ofHostDisks finds the hosts whose data directory is nearly full. One that is full blocks instances, and ofHosts
+// reports it.
+func ofHostDisks(rd state.Reader, _ structs.Time) (all []problem) {
+	for h := range instances.Hosts(rd) {
+		for _, c := range h.FailedChecks {
+			if c.Name == "data" && c.Blocks == "" && h.Status != instances.HostDown {
+				all = append(all, problem{key: key{diskFull, "", h.Name}, next: command("host status", h.Name),
+					what: because("The disk of host "+h.Name+" is nearly full", c.Text)})
+			}
+		}
+	}
+	return all
+}
+
 // ofDownHosts tells each project how many of its instances are on these hosts.
 func ofDownHosts(rd state.Reader, down []*instances.Host) (all []problem) {
 	projects := tallies[structs.ProjectID]{}

@@ -3,6 +3,7 @@ package problem
 import (
 	"cmp"
 	"math"
+	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -16,6 +17,19 @@ func ofInstances(rd state.Reader, _ structs.Time) (all []problem) {
 		all = append(all, problem{key: key{instanceError, ins.ProjectID, string(ins.ID)}, since: fault.At,
 			what: because("Instance "+ins.Name+" is in error", fault.For(false)),
 			next: command("instance status", string(ins.ID))})
+	}
+	return all
+}
+
+// ofPauses finds the instances that wait for a disk. Hosts report that only in words.
+func ofPauses(rd state.Reader, _ structs.Time) (all []problem) {
+	for ins := range instances.InstancesInState(rd, instances.VMPaused, "", math.MaxInt64) {
+		if strings.Contains(ins.PowerReason, "I/O error of its disk") {
+			all = append(all, problem{key: key{instancePaused, ins.ProjectID, string(ins.ID)},
+				what: "Instance " + ins.Name + " is paused, because the storage of a disk is full or does not answer. " +
+					"It resumes by itself when it can write again",
+				next: command("instance status", string(ins.ID))})
+		}
 	}
 	return all
 }

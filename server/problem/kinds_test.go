@@ -102,8 +102,14 @@ func (c *cloud) loseObject() {
 var causes = map[*Kind]func(*cloud){
 	serverDown:      func(c *cloud) { c.server = nil },
 	serverUnhealthy: func(c *cloud) { c.server.Problem = "there is no leader" },
-	clockJumped:     func(c *cloud) { c.server.ClockStep = 960 * time.Hour },
-	dutyFailing:     func(c *cloud) { c.server.FailingDuties = []structs.FailingDuty{{Name: "dns", Error: "refused"}} },
+	diskFull:        func(c *cloud) { c.server.DiskTotal, c.server.DiskFree = 400<<20, 150<<20 },
+	instancePaused: func(c *cloud) {
+		ins := instance("1", instances.VMPaused)
+		ins.PowerReason = "paused by the hypervisor after an I/O error of its disk"
+		c.put("instances", ins, instance("2", instances.VMPaused))
+	},
+	clockJumped: func(c *cloud) { c.server.ClockStep = 960 * time.Hour },
+	dutyFailing: func(c *cloud) { c.server.FailingDuties = []structs.FailingDuty{{Name: "dns", Error: "refused"}} },
 	certificateExpires: func(c *cloud) {
 		c.server.Expiring = []structs.ExpiringCertificate{{Use: "rpc", Host: "node-h"}}
 	},
@@ -274,4 +280,13 @@ func TestAnotherServerAnswersAtTheAddress(t *testing.T) {
 	c := newCloud(t)
 	c.server, c.successor = nil, "s2"
 	require.Contains(t, c.all()[0].What, "the server at 10.0.0.1:4747 has the id s2, not s1")
+}
+
+func TestNearlyFullHost(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.addHost(func(h *instances.Host) { h.FailedChecks = []instances.FailedCheck{{Name: "data", Text: "/d is small"}} })
+	all := c.all()
+	require.Len(t, all, 1)
+	require.Equal(t, "The disk of host node-x is nearly full: /d is small", all[0].What)
 }

@@ -38,6 +38,7 @@ var (
 	serverUnhealthy  = newKind("server-unhealthy", api.SeverityCritical)
 	hostDown         = newKind("host-down", api.SeverityCritical)
 	instancesUnknown = newKind("instances-unknown", api.SeverityCritical)
+	instancePaused   = newKind("instance-paused", api.SeverityCritical)
 	volumeLost       = newKind("volume-lost", api.SeverityCritical)
 	objectsLost      = newKind("objects-lost", api.SeverityCritical)
 	backupDamaged    = newKind("backup-damaged", api.SeverityCritical)
@@ -45,6 +46,7 @@ var (
 	balancerDown     = newKind("balancer-down", api.SeverityCritical)
 	regionHeld       = newKind("region-held", api.SeverityCritical)
 
+	diskFull           = newKind("disk-full", api.SeverityWarning)
 	clockJumped        = newKind("clock-jumped", api.SeverityWarning)
 	dutyFailing        = newKind("duty-failing", api.SeverityWarning)
 	certificateExpires = newKind("certificate-expires", api.SeverityWarning)

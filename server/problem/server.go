@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -67,6 +68,10 @@ func (f *Finder) ofServer(s *structs.ServerIdentity) (all []problem) {
 		all = append(all, problem{key: key{serverUnhealthy, "", name}, next: listPeers,
 			what: because("Server "+name+" cannot work", s.Problem)})
 	}
+	if space := (diskspace.Space{Total: s.DiskTotal, Free: s.DiskFree}); space.NearlyFull() || s.ShortOfSpace {
+		all = append(all, problem{key: key{diskFull, "", name}, what: describeSpace(name, space, s.ShortOfSpace),
+			next: command("image list")})
+	}
 	if s.ClockStep != 0 {
 		all = append(all, problem{key: key{clockJumped, "", name}, what: describeStep(name, s),
 			next: command("operator accept-clock")})
@@ -99,6 +104,15 @@ func (f *Finder) ofServer(s *structs.ServerIdentity) (all []problem) {
 			what: because(what, c.File)})
 	}
 	return all
+}
+
+func describeSpace(name string, space diskspace.Space, short bool) string {
+	effect := fmt.Sprintf("It stores no images, objects or backups below %d MiB", space.Reserve()>>20)
+	if short {
+		effect = "It has room only for logins and deletions"
+	}
+	return fmt.Sprintf("The data directory of server %s has %d MiB free. %s: delete some data, or enlarge the disk",
+		name, space.Free>>20, effect)
 }
 
 func describeStep(name string, s *structs.ServerIdentity) string {

@@ -12,10 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// lowSpace is the free space below which a copy gives up if there is another. QEMU would pass the
-// error of a full disk on to the guest.
-const lowSpace = 256 * mib
-
 // engineHasCopy reports whether an engine on this host has the files open, or a guest in its place.
 func (v *vol) engineHasCopy() bool {
 	e := v.run.get().Engine
@@ -149,13 +145,14 @@ func (v *vol) status(r *request, answer *response) (err error) {
 	return v.checkLowSpace()
 }
 
-// checkLowSpace returns an error if the copy should leave the writes to the others.
+// checkLowSpace returns an error if the copy should leave the writes to the others. QEMU would pass the error of
+// a full disk on to the guest.
 func (v *vol) checkLowSpace() error {
 	l, _ := v.current()
 	if l == nil || !slices.ContainsFunc(l.InSync(), func(h structs.HostID) bool { return h != v.host }) {
 		return nil
 	}
-	if free, err := v.store.freeBytes(); err == nil && free < lowSpace {
+	if space, err := v.store.space(); err == nil && space.Exhausted(0) {
 		return structs.Errorf(structs.KindNoCapacity, "the disk of %s on host %s is nearly full", v.store.cfg.Dir,
 			v.host)
 	}

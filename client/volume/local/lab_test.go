@@ -16,6 +16,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -70,11 +71,11 @@ func newLab(t testing.TB, configure func(*Config), copies ...structs.HostID) *la
 		if boot, ok := l.boots.Load(h.ID); ok {
 			s.(*Store).boot = boot.(string)
 		}
-		s.(*Store).freeBytes = func() (int64, error) {
+		s.(*Store).space = func() (diskspace.Space, error) {
 			if _, full := l.full.Load(h.ID); full {
-				return mib, nil
+				return diskspace.Space{Total: 100 * gib, Free: mib}, nil
 			}
-			return 100 * gib, nil
+			return diskspace.Space{Total: 100 * gib, Free: 100 * gib}, nil
 		}
 		return labStore{s.(*Store), l.network}, nil
 	}, labHosts...)

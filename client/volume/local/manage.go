@@ -7,6 +7,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/unmanaged"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -60,8 +61,11 @@ func (s *Store) Unmanage(ctx context.Context, l *volumes.Layout) error {
 		if err := s.checkSpace(0); err != nil {
 			return err
 		}
-		if err := qemuimg.Read(ctx, disk, path, "qcow2"); err != nil {
-			return err
+		err = diskspace.Guard(ctx, dir, func(ctx context.Context) error {
+			return qemuimg.Read(ctx, disk, path, "qcow2")
+		})
+		if err != nil {
+			return volume.Classify(err)
 		}
 		if err := s.step(); err != nil {
 			return err

@@ -149,7 +149,7 @@ func (v *vol) prepareMerge(i int) (node, error) {
 	}
 	// The reserve is there to be used for this: the merge frees space in the end.
 	growth := min(diskspace.Allocated(paths[i+1]), max(size-diskspace.Allocated(paths[i]), 0))
-	if free, err := v.store.freeBytes(); err == nil && free-growth < lowSpace {
+	if space, err := v.store.space(); err == nil && space.Exhausted(growth) {
 		return nil, structs.Errorf(structs.KindNoCapacity, "%s lacks the space to merge layers", v.store.cfg.Dir)
 	}
 	return v.store.chain(paths), v.updateState(func(s *state) { s.Frozen[i].Token = randomName() })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -124,7 +125,7 @@ func receiveLayer(t *testing.T, data []byte) (path string, err error) {
 }
 
 func receiveAs(t *testing.T, info layerInfo, data []byte) (path string, err error) {
-	s := &Store{freeBytes: func() (int64, error) { return 100 * gib, nil }}
+	s := &Store{space: func() (diskspace.Space, error) { return diskspace.Space{Free: 100 * gib}, nil }}
 	d := &download{store: s, data: bytes.NewReader(data), size: gib, watchdog: time.NewTimer(time.Hour)}
 	return d.next(t.Context(), info, t.TempDir(), true)
 }

@@ -45,7 +45,8 @@ type Config struct {
 	Address netip.Addr
 	// MinPort and MaxPort bound the TCP ports. The default is any free port.
 	MinPort, MaxPort int
-	// ReserveGiB is the free space below which the host accepts no new copy.
+	// ReserveGiB is the free space below which the host accepts no new copy, if that is more than the
+	// disk's own reserve.
 	ReserveGiB int64
 	Cluster    volume.Cluster
 	// Guests borrows the files of the volumes that are offered. Without it none are lent.
@@ -75,9 +76,9 @@ type Store struct {
 	hasDaemonUsers          func() bool
 
 	// Tests replace these. step is called before each change of a record or process.
-	step      func() error
-	freeBytes func() (int64, error)
-	boot      string
+	step  func() error
+	space func() (diskspace.Space, error)
+	boot  string
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -119,10 +120,7 @@ func New(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s.step = func() error { return nil }
-	s.freeBytes = func() (int64, error) {
-		_, free, err := diskspace.Of(s.cfg.Dir)
-		return free, err
-	}
+	s.space = func() (diskspace.Space, error) { return diskspace.Measure(s.cfg.Dir) }
 	s.directIO = sync.OnceValue(func() bool { return supportsDirectIO(s.cfg.Dir) })
 	s.hasDaemonUsers = sync.OnceValue(s.checkDaemonUsers)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -181,18 +179,21 @@ func (s *Store) Info(context.Context) (*volumes.StoreInfo, error) {
 	if err != nil {
 		return nil, volume.Classify(err)
 	}
-	return &volumes.StoreInfo{Kind: "local", TotalGiB: total / gib, FreeGiB: max(free/gib-s.cfg.ReserveGiB, 0),
+	reserve := max(diskspace.Space{Total: total}.Reserve(), s.cfg.ReserveGiB*gib)
+	return &volumes.StoreInfo{Kind: "local", TotalGiB: total / gib, FreeGiB: max(free-reserve, 0) / gib,
 		Replicates: s.cfg.Address.IsValid()}, nil
 }
 
 // checkSpace returns KindNoCapacity unless size more bytes fit beside the reserve.
 func (s *Store) checkSpace(size int64) error {
-	free, err := s.freeBytes()
-	if reserve := max(s.cfg.ReserveGiB*gib, lowSpace); err == nil && free-size < reserve {
-		return structs.Errorf(structs.KindNoCapacity, "%s has %d MiB free, but needs %d MiB and a reserve of %d MiB",
-			s.cfg.Dir, free/mib, size/mib, reserve/mib)
+	space, err := s.space()
+	if err != nil {
+		return err
 	}
-	return err
+	if err := space.Check(size, s.cfg.ReserveGiB*gib); err != nil {
+		return structs.Errorf(structs.KindNoCapacity, "%s has only its reserve left: %w", s.cfg.Dir, err)
+	}
+	return nil
 }
 
 // List implements volume.Store.

@@ -50,7 +50,8 @@ const (
 type Config struct {
 	// Dir is the shared directory. It must exist, and all hosts must write to it as the same user.
 	Dir string
-	// ReserveGiB is the free space below which the store accepts no new volume and copies no snapshot.
+	// ReserveGiB is the free space below which the store accepts no new volume and copies no snapshot, if
+	// that is more than the file system's own reserve.
 	ReserveGiB int64
 
 	// RunDir is described at shared.Config.
@@ -119,8 +120,8 @@ func (d *directory) Info(ctx context.Context) (*volumes.StoreInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &volumes.StoreInfo{Kind: "nfs", Shared: id, TotalGiB: total / gib,
-		FreeGiB: max(free/gib-d.cfg.ReserveGiB, 0)}, nil
+	reserve := max(diskspace.Space{Total: total}.Reserve(), d.cfg.ReserveGiB*gib)
+	return &volumes.StoreInfo{Kind: "nfs", Shared: id, TotalGiB: total / gib, FreeGiB: max(free-reserve, 0) / gib}, nil
 }
 
 // prepare gives the directory an id, unless another host is faster.
@@ -133,10 +134,12 @@ func (d *directory) prepare() error {
 
 // checkSpace returns KindNoCapacity unless a copy of a file fits beside the reserve.
 func (d *directory) checkSpace(path string) error {
-	_, free, err := diskspace.Of(d.cfg.Dir)
-	if need := diskspace.Allocated(path); err == nil && free-need < d.cfg.ReserveGiB*gib {
-		return structs.Errorf(structs.KindNoCapacity, "%s has %d MiB free, but needs %d MiB and a reserve of %d GiB",
-			d.cfg.Dir, free>>20, (need+1<<20-1)>>20, d.cfg.ReserveGiB)
+	space, err := diskspace.Measure(d.cfg.Dir)
+	if err != nil {
+		return err
 	}
-	return err
+	if err := space.Check(diskspace.Allocated(path), d.cfg.ReserveGiB*gib); err != nil {
+		return structs.Errorf(structs.KindNoCapacity, "%s has only its reserve left: %w", d.cfg.Dir, err)
+	}
+	return nil
 }

@@ -22,8 +22,8 @@ type S3 struct {
 	Domain string `hcl:"domain,optional" unset:"only paths name buckets"`
 	// Number of servers that keep the data of an object; 0 means all of them. It is the same on every server.
 	Copies int `hcl:"copies,optional" min:"0"`
-	// MiB of the disk that objects leave free, so that the server can always write its log.
-	ReserveMiB int `hcl:"reserve_mib,optional" default:"2048" min:"0" max:"1073741824"`
+	// MiB of the disk that objects leave free, if that is more than the [reserve](disk-space.md).
+	ReserveMiB int `hcl:"reserve_mib,optional" min:"0" max:"1073741824"`
 	// How often a server compares the data of its objects with their checksums, at 64 MiB per second.
 	// `0s` means never.
 	VerifyInterval time.Duration `hcl:"verify_interval,optional" default:"168h" min:"0s"`

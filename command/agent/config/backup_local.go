@@ -12,9 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
 
-// localReserve is the space that a local target leaves free, because the server's log is on the same disk.
-const localReserve = 2 << 30
-
 // LocalBackupTarget returns the target that server.backup.local stands for. Its name has the agent's, because two
 // servers with that setting have two targets.
 func (c *Config) LocalBackupTarget() BackupTarget {
@@ -30,7 +27,7 @@ func (c *Config) LocalBackupTarget() BackupTarget {
 // directory that is missing later stays so, because a new one would hide the loss of its backups.
 func (c *Config) OpenLocalBackupTarget() (target.Options, error) {
 	t := c.LocalBackupTarget()
-	o := target.Options{Name: t.Name, Dir: t.Dir, MinFree: localReserve}
+	o := target.Options{Name: t.Name, Dir: t.Dir}
 	content, err := os.ReadFile(t.PassphraseFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		content = []byte(rand.Text() + "\n")

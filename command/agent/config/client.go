@@ -93,8 +93,8 @@ type Volumes struct {
 	// Limit in MiB per second for each rebuild of a copy and each merge of a deleted snapshot.
 	RebuildMiBPerSecond int `hcl:"rebuild_mib_per_second,optional" default:"100" min:"1"`
 	// Space in GiB that must be free in the file system of `dir`, or of an `nfs` block, for it to take a
-	// new volume.
-	ReserveGiB int `hcl:"reserve_gib,optional" default:"1" min:"0"`
+	// new volume, if that is more than the [reserve](disk-space.md).
+	ReserveGiB int `hcl:"reserve_gib,optional" min:"0"`
 	// First TCP port on which other hosts reach the volumes of this one (NBD with TLS). Each volume
 	// that another host uses takes a port or two.
 	MinPort int `hcl:"min_port,optional" default:"20000" min:"1024" max:"65535"`

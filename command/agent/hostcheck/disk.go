@@ -17,19 +17,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// Free space below which the data directory is a warning, and a failure.
-const lowMiB, fullMiB = 1024, 128
-
 // checkDataDir writes a file into the data directory, or into the parent in which it will be made.
 func checkDataDir(dir string) driver.HostCheck {
 	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); _, err = os.Stat(dir) {
 		dir = filepath.Dir(dir)
 	}
-	free, unknown := diskspace.Free(dir)
-	if unknown != nil {
-		free = -1
-	}
-	return describeDisk(dir, free, tryWrite(dir))
+	space, _ := diskspace.Measure(dir)
+	return describeDisk(dir, space, tryWrite(dir))
 }
 
 // checkSharedDir returns a failed check if the mount of a store on NFS is unsafe.
@@ -61,12 +55,12 @@ func tryWrite(dir string) error {
 	return f.Sync()
 }
 
-// describeDisk returns the check of a directory. free is in bytes, and negative if it is not known.
-func describeDisk(dir string, free int64, write error) driver.HostCheck {
+// describeDisk returns the check of a directory. space is zero if it is not known.
+func describeDisk(dir string, space diskspace.Space, write error) driver.HostCheck {
 	c := driver.HostCheck{Name: "data", Blocks: driver.AbilityInstances}
 	mount := `"$(findmnt -n -o TARGET -T ` + shellescape.Quote(dir) + `)"`
-	tooFull := func(mib int) string {
-		text := fmt.Sprintf("%s has less than %d MiB free: enlarge its file system or delete files", dir, mib)
+	tooFull := func(bytes int64) string {
+		text := fmt.Sprintf("%s has less than %d MiB free: enlarge its file system or delete files", dir, bytes>>20)
 		if runtime.GOOS != "windows" {
 			text += " (`du -xh -d 3 " + mount + " | sort -h | tail` shows the largest)"
 		}
@@ -79,16 +73,16 @@ func describeDisk(dir string, free int64, write error) driver.HostCheck {
 	switch {
 	case errors.Is(write, syscall.EROFS):
 		c.Text, c.Cure = dir+" is on a read-only file system", "mount -o remount,rw "+mount
-	case free >= 0 && free < fullMiB<<20:
-		c.Text = tooFull(fullMiB)
+	case space.Check(0, 0) != nil:
+		c.Text = tooFull(space.Reserve())
 	case write != nil:
 		c.Text = fmt.Sprintf("cannot write to %s: %v", dir, write)
-	case free >= 0 && free < lowMiB<<20:
-		c.Text, c.Blocks = tooFull(lowMiB), ""
+	case space.NearlyFull():
+		c.Text, c.Blocks = tooFull(space.Warning()), ""
 	default:
 		c.Text, c.Passed, c.Blocks = dir+" is writable", true, ""
-		if free >= 0 {
-			c.Text += fmt.Sprintf(" and has %d GiB free", free>>30)
+		if space.Total > 0 {
+			c.Text += fmt.Sprintf(" and has %d GiB free", space.Free>>30)
 		}
 	}
 	return c

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -29,16 +30,16 @@ func TestDataDir(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 
-	require.True(t, describeDisk("/d", 5<<30, nil).Passed)
-	low, full := describeDisk("/d", 500<<20, nil), describeDisk("/d", 0, syscall.ENOSPC)
+	require.True(t, describeDisk("/d", withFree(5<<30), nil).Passed)
+	low, full := describeDisk("/d", withFree(2500<<20), nil), describeDisk("/d", withFree(0), syscall.ENOSPC)
 	require.False(t, low.Passed)
 	require.Empty(t, low.Blocks)
 	require.Equal(t, driver.AbilityInstances, full.Blocks)
-	require.Equal(t, low, describeDisk("/d", 400<<20, nil), "no measurement")
+	require.Equal(t, low, describeDisk("/d", withFree(2400<<20), nil), "no measurement")
 	require.Equal(t, "cannot write to /d: "+syscall.EIO.Error(),
-		describeDisk("/d", 5<<30, &fs.PathError{Path: "random", Err: syscall.EIO}).Text)
+		describeDisk("/d", withFree(5<<30), &fs.PathError{Path: "random", Err: syscall.EIO}).Text)
 	require.Equal(t, `mount -o remount,rw "$(findmnt -n -o TARGET -T '/a b')"`,
-		describeDisk("/a b", 5<<30, syscall.EROFS).Cure)
+		describeDisk("/a b", withFree(5<<30), syscall.EROFS).Cure)
 }
 
 func TestClock(t *testing.T) {
@@ -91,3 +92,5 @@ func TestRemote(t *testing.T) {
 	servers = servers[:1]
 	require.Equal(t, driver.AbilityInstances, c.Remote(t.Context())[0].Blocks)
 }
+
+func withFree(bytes int64) diskspace.Space { return diskspace.Space{Total: 100 << 30, Free: bytes} }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
@@ -20,6 +21,9 @@ const (
 	// unneededAge is the minimum age of a blob that Repair removes because no image refers to it.
 	// An upload stores its blob before it updates its image, so a young blob may still be needed.
 	unneededAge = time.Hour
+	// tightAge replaces it on a nearly full disk, where the deletion of an image must make room soon. It still
+	// exceeds the difference between the clocks of servers; see blob.UnneededSince.
+	tightAge = 3 * clock.MaxOffset
 	// keepTimeout is how long a server may take to say whether it has a blob.
 	keepTimeout = 30 * time.Second
 	// verifyRate limits the disk reads of VerifyAll, in bytes per second.
@@ -56,19 +60,23 @@ func (b *Store) Status() structs.ImageCopies {
 // repairLoop calls Repair whenever it is due.
 func (b *Store) repairLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := b.Repair(ctx, unneededAge); err != nil && ctx.Err() == nil {
+		age := unneededAge
+		if b.local.NearlyFull() {
+			age = tightAge
+		}
+		if err := b.Repair(ctx, age); err != nil && ctx.Err() == nil {
 			b.Logger.Warn("image store repair failed, retrying", "error", err)
 		}
 		b.awaitRepair(ctx)
 	}
 }
 
-// awaitRepair waits for a minute, or for ten seconds if a server did not answer. It returns earlier if
-// a damaged blob was found, if the voters or the unknown data have changed, or if no repair has reached a
-// leader yet.
+// awaitRepair waits for a minute, or for ten seconds if a server did not answer or the disk is nearly full. It
+// returns earlier if a damaged blob was found, if the voters or the unknown data have changed, or if no repair has
+// reached a leader yet.
 func (b *Store) awaitRepair(ctx context.Context) {
 	seconds := 60
-	if b.Status() == structs.ImagesWaiting {
+	if b.Status() == structs.ImagesWaiting || (b.Status() == structs.ImagesComplete && b.local.NearlyFull()) {
 		seconds = 10
 	}
 	for range seconds {

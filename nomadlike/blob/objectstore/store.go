@@ -25,6 +25,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/internal/clock"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
@@ -54,9 +55,8 @@ type Config struct {
 	Pool  *rpc.Pool
 	// Copies is the number of servers that keep each blob; 0 is all.
 	Copies int
-	// Reserve is the number of bytes that must stay free. Free returns the free bytes of Dir's file system.
+	// Reserve is the number of bytes that must stay free, if that is more than the disk's own reserve.
 	Reserve int64
-	Free    func() (int64, error)
 	// Verify is the interval between two checks of all files; 0 is never.
 	Verify time.Duration
 	// Interval is how often the store looks for changes of the state; 0 is a second.
@@ -230,11 +230,8 @@ func diskError(err error) error {
 // promise sets bytes aside for a file, unless that would touch the reserve.
 func (s *Store) promise(bytes int64) error {
 	promised := s.promised.Add(bytes)
-	if s.cfg.Free == nil {
-		return nil
-	}
-	free, err := s.cfg.Free()
-	if err == nil && free-promised < s.cfg.Reserve {
+	space, err := diskspace.Measure(s.cfg.Dir)
+	if err == nil && space.Check(promised, s.cfg.Reserve) != nil {
 		err = errFull
 	}
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
@@ -86,12 +87,12 @@ func (c *cluster) start(i int, voter bool) *server {
 	peer, pool := nomadlike.Peer{ID: structs.ServerID(fmt.Sprint("s", i)), Addr: listener.Addr().String(), Voter: voter,
 		Leader: i == 0}, rpc.NewPool(nil)
 	c.setPeer(peer.ID, peer)
+	c.t.Cleanup(diskspace.Pretend(s.dir, func() diskspace.Space {
+		s.disk.Lock()
+		defer s.disk.Unlock()
+		return diskspace.Space{Total: 3 << 20, Free: s.free.Load()} // with a reserve of 1 MiB
+	}))
 	s.Store, err = New(Config{ID: peer.ID, Dir: s.dir, Pool: pool, Copies: c.copies, Interval: 5 * time.Millisecond,
-		Reserve: 1 << 20, Free: func() (int64, error) {
-			s.disk.Lock()
-			defer s.disk.Unlock()
-			return s.free.Load(), nil
-		},
 		Peers: func() []nomadlike.Peer {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -15,6 +16,8 @@ import (
 const (
 	MaxSecrets     = 200 // in a project
 	MaxSecretBytes = 64 << 10
+	// MaxProjectSecretBytes limits all values of a project, including the old ones that versions of jobs name.
+	MaxProjectSecretBytes = MaxSecrets * MaxSecretBytes
 )
 
 // Secret is one version of a project's secret. The newest one is kept, and those that versions of jobs name.
@@ -100,6 +103,14 @@ func pruneSecrets(tx *state.Txn, p structs.ProjectID) {
 	}
 }
 
+// secretBytes returns the size of all versions of a project's secrets.
+func secretBytes(r state.Reader, p structs.ProjectID) (n int) {
+	for s := range secretTable.Scan(r, "id", string(p)) {
+		n += len(s.Value)
+	}
+	return n
+}
+
 // SecretUsers returns the names of the jobs that need each secret of a project: for their own version, for that
 // of a slot, or for that which a failed deployment would go back to.
 func SecretUsers(r state.Reader, p structs.ProjectID) map[string][]string {
@@ -132,6 +143,7 @@ var SecretPut = fsm.RegisterOnce(960, "secret-put", func(tx *state.Txn, s *Secre
 	// A deleted secret of the same name may be in the history of a job, whose revert must not get another value.
 	last := slices.Max(append(namedSecrets(tx, s.ProjectID)[s.Name], 0))
 	old, _ := FindSecret(tx, s.ProjectID, s.Name)
+	before := secretBytes(tx, s.ProjectID)
 	switch {
 	case old == nil && len(slices.Collect(Secrets(tx, s.ProjectID))) >= MaxSecrets:
 		return fsm.None{}, structs.Errorf(structs.KindQuota, "the project has %d secrets, which is the limit",
@@ -147,6 +159,13 @@ var SecretPut = fsm.RegisterOnce(960, "secret-put", func(tx *state.Txn, s *Secre
 	s.Version = last + 1
 	secretTable.Put(tx, s)
 	pruneSecrets(tx, s.ProjectID)
+	// A project that is over the limit since an upgrade may still replace values.
+	after := secretBytes(tx, s.ProjectID)
+	if after > max(MaxProjectSecretBytes, before) && settings.Reached(tx, fsm.FormatKeeping) {
+		return fsm.None{}, structs.Errorf(structs.KindQuota, "the project's secrets would have %d KiB with the old "+
+			"values that versions of its jobs name, and the limit is %d KiB: delete secrets, or remove old jobs "+
+			"with `kilonova job stop -purge`", after>>10, MaxProjectSecretBytes>>10)
+	}
 	return fsm.None{}, nil
 }).Since(fsm.FormatOwners)
 

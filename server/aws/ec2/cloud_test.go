@@ -65,8 +65,7 @@ func newCloud(t *testing.T, options ...func(*httpapi.Options)) *cloud {
 		require.NoError(t, err)
 		require.NoError(t, c.stores().AddStore(h.ID))
 	}
-	store, err := objectstore.New(objectstore.Config{ID: "server-1", Dir: t.TempDir(),
-		Free: func() (int64, error) { return 1 << 40, nil }}, c.Core)
+	store, err := objectstore.New(objectstore.Config{ID: "server-1", Dir: t.TempDir()}, c.Core)
 	require.NoError(t, err)
 	images, nets := image.New(c.Core, image.Options{}), network.New(c.Core, network.Options{})
 	storage := volume.New(c.Core, volume.Options{Images: compute.ClusterImages(images)})

@@ -10,7 +10,9 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
@@ -85,6 +87,12 @@ func (d directory) size(ctx context.Context, name string) (int64, error) {
 func (d directory) write(ctx context.Context, name string, data []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
+	}
+	// Only chunks stop at the reserve: the removal of backups from a full target writes small files.
+	if strings.Contains(name, "/chunks/") {
+		if err := diskspace.Check(string(d), int64(len(data))); err != nil {
+			return err
+		}
 	}
 	err := atomicfile.Write(d.path(name), data, 0o600)
 	if !errors.Is(err, fs.ErrNotExist) {

@@ -180,9 +180,6 @@ func (f *Folder) Put(ctx context.Context, data []byte) (Sum, error) {
 	if err != nil {
 		return Sum{}, err
 	}
-	if err := f.target.checkRoom(); err != nil {
-		return Sum{}, err
-	}
 	sum := Sum(sha256.Sum256(data))
 	size, err := f.write(ctx, k, k.chunkPath(sum), data)
 	if err == nil {

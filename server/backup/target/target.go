@@ -18,7 +18,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -47,8 +46,6 @@ type Options struct {
 	S3         *S3Options
 	Passphrase []byte
 	ReadOnly   bool
-	// MinFree is the number of bytes that Put leaves free in Dir.
-	MinFree int64
 }
 
 // Target is a directory or a bucket with backups. It is safe for concurrent use.
@@ -58,7 +55,6 @@ type Target struct {
 	passphrase []byte
 	cost       cost // of a new key file
 	store      store
-	minFree    int64
 
 	unlocking sync.Mutex // lets only one caller run Argon2id
 	unlocked  atomic.Pointer[unlocked]
@@ -76,7 +72,7 @@ func New(o Options) (*Target, error) {
 	case (o.Dir == "") == (o.S3 == nil):
 		return nil, t.errorf(structs.KindInvalid, "needs either a directory or an S3 bucket")
 	case o.S3 == nil:
-		t.store, t.minFree = &timedDirectory{directory: directory(o.Dir), timeout: callTimeout}, o.MinFree
+		t.store = &timedDirectory{directory: directory(o.Dir), timeout: callTimeout}
 		return t, nil
 	}
 	b, err := newBucket(*o.S3)
@@ -155,17 +151,4 @@ func (t *Target) failure(ctx context.Context, what string, err error) error {
 		err = e.Err // users of projects see the message
 	}
 	return t.errorf(structs.KindUnavailable, "cannot %s: %v", what, err)
-}
-
-// checkRoom returns KindNoCapacity if a chunk could use up the reserve of a directory.
-func (t *Target) checkRoom() error {
-	dir, ok := t.store.(*timedDirectory)
-	if !ok || t.minFree == 0 {
-		return nil
-	}
-	_, free, err := diskspace.Of(string(dir.directory))
-	if err == nil && free < t.minFree+ChunkSize { // the write reports other errors better
-		return t.errorf(structs.KindNoCapacity, "is full: it keeps %d MiB free for the server", t.minFree>>20)
-	}
-	return nil
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
@@ -59,13 +60,14 @@ func newCloud(t *testing.T, options ...func(*objects.Limits)) *cloud {
 
 func startCloud(t *testing.T, options ...func(*objects.Limits)) *cloud {
 	c := &cloud{Cloud: awstest.New(t), t: t, dir: t.TempDir()}
+	t.Cleanup(diskspace.Pretend(c.dir, func() diskspace.Space {
+		if c.full.Load() {
+			return diskspace.Space{Total: 1 << 40}
+		}
+		return diskspace.Space{Total: 1 << 40, Free: 1 << 40}
+	}))
 	store, err := objectstore.New(objectstore.Config{ID: "server-1", Dir: filepath.Join(c.dir, "objects"),
-		Interval: 5 * time.Millisecond, Free: func() (int64, error) {
-			if c.full.Load() {
-				return 0, nil
-			}
-			return 1 << 40, nil
-		}}, c.Core)
+		Interval: 5 * time.Millisecond}, c.Core)
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	wg.Go(func() { store.Run(t.Context()) })

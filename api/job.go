@@ -45,6 +45,8 @@ type Job struct {
 	Rollout *RolloutMark `json:"rollout,omitempty"`
 	// Warnings says which of its versions cannot be built, and why. Lists and stale reads have none.
 	Warnings []string `json:"warnings,omitempty"`
+	// KeptDisks are those of its earlier instances.
+	KeptDisks []KeptDisk `json:"kept_disks,omitempty"`
 	// Index is the log index of the answer, after which a blocking read waits for a change.
 	Index uint64 `json:"index,omitempty"`
 }

@@ -27,6 +27,8 @@ type Orphan struct {
 	Job     string `json:"job,omitempty"`
 	Slot    string `json:"slot,omitempty"`
 	Version uint64 `json:"version,omitempty"`
+	// Kept is set for a guest that the cluster has replaced, and keeps for its owner: see KeptDisk.
+	Kept bool `json:"kept,omitempty"`
 }
 
 // Adoption describes the instance for an orphan that the cluster has none for. An existing instance

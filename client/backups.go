@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kilonova-cloud/kilonova/client/runner"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -25,6 +26,10 @@ func (c *Client) diskSession(ctx context.Context, req *backups.SessionRequest) (
 	h.mu.Unlock()
 	if mover == nil {
 		return nil, structs.Errorf(structs.KindUnavailable, "the host has no driver yet")
+	}
+	if req.Kept != nil {
+		reply, err := mover.ServeKept(ctx, h.ctx, req)
+		return reply, runner.Translate(err)
 	}
 	return mover.Serve(ctx, req)
 }
@@ -84,6 +89,15 @@ func (b *backupServers) Plan(ctx context.Context, work backups.Work) (*backups.P
 func (b *backupServers) Chunk(ctx context.Context, work backups.Work, method string,
 	sum, data []byte) (*backups.Reply, error) {
 	return askServers[backups.Reply](ctx, b, method, &backups.Request{Work: work, Sum: sum, Data: data})
+}
+
+func (b *backupServers) Kept(ctx context.Context, req *backups.KeptRequest) (reply *backups.SessionReply, err error) {
+	req.HostID = b.h.cfg.ID
+	err = b.try(ctx, func(ctx context.Context, addr string) error {
+		reply, err = rpc.Call[backups.SessionReply](ctx, b.h.c.cfg.Pool, addr, backups.MethodKept, req)
+		return err
+	})
+	return reply, err
 }
 
 func (b *backupServers) Commit(ctx context.Context, work backups.Work, result *backups.Result) error {

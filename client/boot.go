@@ -2,7 +2,9 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"os"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -24,6 +26,17 @@ func (h *Host) noteBoot(found []*driver.InstanceStatus) {
 	for _, st := range found {
 		h.lease.noteStopped(structs.InstanceID(st.InstanceID), h.cfg.ResumeGuests)
 	}
+}
+
+// shutsDown reports whether the machine is shutting down. Its hypervisor then shuts the guests down, which looks as if
+// they had done that by themselves.
+func (h *Host) shutsDown() bool {
+	if h.cfg.BootFile == "" { // a simulated host has no machine
+		return false
+	}
+	ctx, cancel := context.WithTimeout(h.ctx, 2*time.Second)
+	defer cancel()
+	return machineStopping(ctx)
 }
 
 // recordBoot stores the id of this boot once the servers know of all guests that it has turned off.

@@ -16,3 +16,9 @@ func uptimeText(ctx context.Context) ([]byte, error) {
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	return cmd.Output()
 }
+
+// machineStopping asks systemd whether it is shutting the machine down.
+func machineStopping(ctx context.Context) bool {
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // it fails unless that is "running"
+	return string(state) == "stopping\n"
+}

@@ -41,3 +41,12 @@ func uptimeText(context.Context) ([]byte, error) {
 	return fmt.Appendf(nil, " %s up %d days, %2d:%02d,  0 users,  load average: 0.00, 0.00, 0.00\n",
 		time.Now().Format(time.TimeOnly), minutes/(24*60), minutes/60%24, minutes%60), nil
 }
+
+var getSystemMetrics = windows.NewLazySystemDLL("user32.dll").NewProc("GetSystemMetrics")
+
+// machineStopping reports whether Windows is shutting down.
+func machineStopping(context.Context) bool {
+	const shuttingDown = 0x2000 // SM_SHUTTINGDOWN
+	stopping, _, _ := getSystemMetrics.Call(shuttingDown)
+	return stopping != 0
+}

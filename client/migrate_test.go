@@ -372,8 +372,8 @@ func TestDeleteWhileMoving(t *testing.T) {
 	}
 }
 
-// An instance of a host that is down is rebuilt on another one. When the host returns, the old
-// guest is removed and the migration is complete.
+// An instance of a host that is down is rebuilt on another one. When the host returns, it keeps the old
+// guest switched off, and the migration is complete.
 func TestEvacuate(t *testing.T) {
 	t.Parallel()
 	p := newPairIn(newWorld(t, shortLease))
@@ -388,8 +388,14 @@ func TestEvacuate(t *testing.T) {
 	require.Equal(t, instances.MigrationDone, p.migration().Status)
 	require.NotNil(t, p.source.guest(p.id), "the old guest must remain while its host is unreachable")
 	p.agents[p.source] = p.agentOver(p.wires[p.source], p.source)
-	p.settled()
 	p.until("completed", func(state.Reader) bool { return p.migration().Status == instances.MigrationCompleted })
+	require.Equal(t, driver.PowerShutdown, p.source.guest(p.id).Power)
+
+	kept := instances.GetOrphan(p.srv.Stale(), p.id, p.source.id).Kept
+	_, err = commands.KeptRemove.Propose(callContext(t), p.srv, &commands.KeptRemoveRequest{ID: kept.ID})
+	require.NoError(t, err)
+	p.settled()
+	p.until("no kept disks", func(r state.Reader) bool { return instances.GetKeptOrphan(r, kept.ID) == nil })
 }
 
 func powerOff(id structs.InstanceID) fake.Control {

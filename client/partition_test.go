@@ -107,7 +107,8 @@ func TestForcedDownHostStopsGuestFirst(t *testing.T) {
 	require.Equal(t, driver.PowerShutdown, a.guest(id).Power)
 	b.drv.release("create")
 	require.Equal(t, instances.OpSucceeded, w.finish(op).Status)
-	require.Nil(t, a.guest(id))
+	w.until("kept disks", func(r state.Reader) bool { return instances.GetOrphan(r, id, a.id).Kept.Off })
+	require.Equal(t, driver.PowerShutdown, a.guest(id).Power)
 }
 
 // An outage of all servers does not touch guests with the policy keep. The others, and a build that

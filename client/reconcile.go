@@ -61,7 +61,8 @@ func (h *Host) reconcileLoop(ctx context.Context) {
 }
 
 // doReconcile compares the hypervisor's guests with the cluster's instances. It destroys the guests
-// of deleted and moved instances, recovers guests that the hypervisor has lost, and reports changes
+// of deleted and moved instances, stops those whose disks are kept,
+// recovers guests that the hypervisor has lost, and reports changes
 // of their state. It ignores guests that the cluster does not know. It cancels work for operations
 // that have ended or moved to another host while this client was disconnected.
 // routine is set if only the period asks for the reconciliation.
@@ -122,6 +123,9 @@ func (h *Host) doReconcile(ctx context.Context, routine bool) error {
 	}
 	for _, g := range resp.Destroy {
 		errs = append(errs, h.destroyLeftover(ctx, g, tasks[g.InstanceID]))
+	}
+	for _, g := range resp.Keep {
+		errs = append(errs, h.keepLeftover(ctx, g, tasks[g.InstanceID]))
 	}
 	h.restoreImages(missing, resp.Instances)
 	h.unrecordedMachines = false

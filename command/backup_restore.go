@@ -147,26 +147,30 @@ func (c *backupRestore) run(ctx context.Context, q *request) error {
 
 // finishVolume waits for the volume of a restore, and prints it.
 func (c *backupRestore) finishVolume(ctx context.Context, q *request, restore api.BackupRestore) error {
-	p := startProgress(q.Err, q.Terminal)
-	var v api.Volume
-	err := pollNative(ctx, func() (_ bool, err error) {
-		v, err = q.connection.native.Volume(ctx, restore.VolumeID)
-		p.Say("restore: %s", v.Status)
-		return c.detach || v.Status != "creating", err
-	})
-	if ctx.Err() != nil {
-		p.Note("No longer waiting; the restore goes on. `kilonova volume status %s` shows its state.",
-			restore.VolumeID)
-	}
-	p.Stop()
+	v, err := q.awaitRestoredVolume(ctx, q.connection.native, restore.VolumeID, c.detach)
 	if err != nil {
 		return err
 	}
-	if v.Status == "error" {
-		return fmt.Errorf("the volume could not be restored: `kilonova volume status %s` shows why; then delete it",
-			v.ID)
-	}
 	return q.print(restore, func(w io.Writer) { _, _ = fmt.Fprintf(w, "%s  %s\n", v.ID, printable(v.Name)) })
+}
+
+// awaitRestoredVolume waits until a volume has its data. With detach it only looks once.
+func (s *session) awaitRestoredVolume(ctx context.Context, client *api.Client, id string,
+	detach bool) (v api.Volume, err error) {
+	p := startProgress(s.Err, s.Terminal)
+	err = pollNative(ctx, func() (_ bool, err error) {
+		v, err = client.Volume(ctx, id)
+		p.Say("restore: %s", v.Status)
+		return detach || v.Status != "creating", err
+	})
+	if ctx.Err() != nil {
+		p.Note("No longer waiting; the restore goes on. `kilonova volume status %s` shows its state.", id)
+	}
+	p.Stop()
+	if err == nil && v.Status == "error" {
+		err = fmt.Errorf("the volume could not be restored: `kilonova volume status %s` shows why; then delete it", id)
+	}
+	return v, err
 }
 
 // awaitRestore waits for the operations of a restore: a build or evacuation, the restore itself, and a start.

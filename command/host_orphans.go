@@ -19,8 +19,9 @@ func init() {
 			name: "host orphans", usage: "[options] [HOST]", synopsis: "List, adopt or remove orphaned guests",
 			agent: true, output: true, max: 1, flags: c.flags, run: c.run,
 			prose: "Lists the guests that the cluster does not know, or that are newer than their instances, as " +
-				"after the restore of a backup. They keep running, and their resources count as used. -adopt and " +
-				"-remove need the HOST. There is no confirmation. For administrators.",
+				"after the restore of a backup. They keep running, and their resources count as used. It also " +
+				"lists the stopped guests of `kilonova kept-disk list`. -adopt and -remove need the HOST. There is no " +
+				"confirmation. For administrators.",
 		}
 	})
 }
@@ -97,7 +98,7 @@ func adoptUnknown(ctx context.Context, s *session, client *api.Client, orphans [
 	}
 	var errs []error
 	for _, o := range orphans {
-		if o.Removing {
+		if o.Removing || o.Kept {
 			continue
 		}
 		if !o.Unknown || guests[o.InstanceID] > 1 {
@@ -114,11 +115,11 @@ func adoptUnknown(ctx context.Context, s *session, client *api.Client, orphans [
 func orphanRows(orphans []api.Orphan) [][]string {
 	const running = 1 // Nova's power state
 	rows := [][]string{{"ID", "Host", "Instance", "Generation", "Running", "VCPUs", "Memory MiB", "Removing",
-		"Project", "Flavor", "Ports", "Slot"}}
+		"Project", "Flavor", "Ports", "Slot", "Kept"}}
 	for _, o := range orphans {
 		rows = append(rows, []string{o.InstanceID, o.Host, cmp.Or(o.Name, "(unknown)"), fmt.Sprint(o.Generation),
 			pick(o.PowerState == running, "yes", "no"), fmt.Sprint(o.VCPUs), fmt.Sprint(o.MemoryMiB),
-			pick(o.Removing, "yes", "no"), o.ProjectID, o.Flavor, o.Ports, o.Slot})
+			pick(o.Removing, "yes", "no"), o.ProjectID, o.Flavor, o.Ports, o.Slot, pick(o.Kept, "yes", "no")})
 	}
 	return rows
 }

@@ -104,6 +104,11 @@ func (v jobStatus) write(w io.Writer) {
 			joined(slices.Concat(x.Addresses, x.FloatingIPs)), slotReason(&x)})
 	}
 	tables := pick(len(balancers) > 1, [][][]string{groups, balancers, slots}, [][][]string{groups, slots})
+	if len(j.KeptDisks) > 0 {
+		kept := keptDiskRows(j.KeptDisks)
+		kept[0][0], kept[0][1] = "Kept disks", "Slot"
+		tables = append(tables, kept)
+	}
 	for _, rows := range tables {
 		_, _ = fmt.Fprintln(w)
 		table(w, rows)

@@ -15,9 +15,9 @@ func init() {
 		return &definition{
 			name: "job stop", usage: "[options] JOB", synopsis: "Delete the instances of a job", agent: true,
 			anyJob: true, output: true, min: 1, max: 1, flags: c.flags, run: c.run,
-			prose: "Deletes the instances of a job with their local disks, and cancels its runs. The slots keep " +
-				"their " +
-				"addresses and volumes for the next `kilonova job run`. " + regionsProse + " " + followProse,
+			prose: "Shuts the guests of a job down, deletes its instances with their local disks, and cancels its " +
+				"runs. The slots keep their addresses and volumes for the next `kilonova job run`. Root volumes stay " +
+				"in `kilonova kept-disk list`. " + regionsProse + " " + followProse,
 		}
 	})
 }
@@ -31,7 +31,7 @@ func (c *jobStop) flags(set *flag.FlagSet) {
 	c.follower.flags(set)
 	set.BoolVar(&c.options.Purge, "purge", false,
 		"Also delete the ports, floating IPs and balancers, and the job itself")
-	set.BoolVar(&c.options.Volumes, "volumes", false, "With -purge, also delete the volumes of the slots")
+	set.BoolVar(&c.options.Volumes, "volumes", false, "With -purge, also delete the volumes of the slots, and root volumes")
 }
 
 func (c *jobStop) run(ctx context.Context, s *session, args []string) error {

@@ -618,8 +618,8 @@ func (k *killTest) setup(all []*lane) {
 }
 
 // TestKilledWhileEvacuating evacuates the instances of a lost host, and kills first the leader and
-// then a destination's client. When the lost host returns, its old guests must be deleted and the
-// migrations completed.
+// then a destination's client. When the lost host returns, it must keep its old guests until their owner
+// deletes them, and the migrations must be completed.
 func TestKilledWhileEvacuating(t *testing.T) {
 	t.Parallel()
 	k := newKillTest(t, 3, 3*leaseTTL) // the destinations must keep their leases through an election
@@ -664,6 +664,9 @@ func TestKilledWhileEvacuating(t *testing.T) {
 
 	k.clients[0].start()
 	victim.start()
+	k.awaitCLI(strings.Repeat("available", len(all)), "{{range .}}{{.status}}{{end}}", "kept-disk", "list")
+	k.cli(append([]string{"kept-disk", "delete"}, strings.Fields(k.cli("kept-disk", "list", "-t",
+		"{{range .}}{{.id}} {{end}}"))...)...)
 	byID := k.waitConsistent(c, a)
 	for _, l := range all {
 		require.Equal(t, l.now().vm, byID[l.id].VM, l.name)

@@ -32,6 +32,8 @@ var unfilledTables = map[string]string{
 	"drains":                       "a drain names its operator, as an audit record",
 	"default_security_group_rules": "these templates leave their project empty",
 	"orphans":                      "it needs a restore; server/inventory tests their removal",
+	"disk_losses":                  "it needs a lost host; server/inventory tests their removal",
+	"kept_root_volumes":            "a mark goes with its volume; server/inventory tests the removal of the others",
 	"object_uploads":               "only the grants of an unfinished object name a project",
 }
 

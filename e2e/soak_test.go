@@ -131,6 +131,7 @@ func (s *soak) settle() {
 	s.t.Helper()
 	s.moveLeader(s.servers[:1])
 	eventually(s.t, soakPatience, "all is well", func() error {
+		s.dropDisksOfJobs()
 		if problems, err := s.tryCLI("status"); err != nil {
 			return fmt.Errorf("%w\n%s", err, problems)
 		}
@@ -138,6 +139,7 @@ func (s *soak) settle() {
 	})
 	s.awaitSlots("all are available", allSlots(2, "available"))
 	eventually(s.t, soakPatience, "each instance has one guest", func() error {
+		s.dropDisksOfJobs()
 		var guests []string
 		for _, a := range s.clients {
 			guests = append(guests, strings.Fields(must(a.virt.virsh("list", "--all", "--uuid")))...)
@@ -148,6 +150,19 @@ func (s *soak) settle() {
 		}
 		return nil
 	})
+}
+
+// dropDisksOfJobs does what the owner of a job without data does after a repair. A step that fails is repeated by the
+// next call.
+func (s *soak) dropDisksOfJobs() {
+	kept, _ := s.tryCLI("kept-disk", "list", "-t", "{{range .}}{{if .job}}{{.id}} {{end}}{{end}}")
+	for id := range strings.FieldsSeq(kept) {
+		_, _ = s.tryCLI("kept-disk", "delete", id)
+	}
+	lost, _ := s.tryCLI("disk-loss", "list", "-t", "{{range .}}{{if .job}}{{.instance_id}} {{end}}{{end}}")
+	for id := range strings.FieldsSeq(lost) {
+		_, _ = s.tryCLI("disk-loss", "acknowledge", id)
+	}
 }
 
 func (s *soak) ids(kind string) []string {

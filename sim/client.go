@@ -45,7 +45,7 @@ func (c *clientMachine) startClient(a *agent) error {
 	for _, h := range c.hosts {
 		session := cl.AddHost(client.HostConfig{ID: h.id, Name: string(h.id), Zone: "nova", DriverName: "fake",
 			FakeChecks: c.w.Jobs, GuestDir: filepath.Join(c.w.Dir, string(h.id)+".guests")},
-			func(*client.Host) driver.Driver { return plugin{h.driver, h.process, a.ctx, &c.w.guests} })
+			func(*client.Host) driver.Driver { return plugin{h.driver, h.process, a.ctx, &c.w.guests, h.id} })
 		if c.w.Jobs {
 			open := func(cl volume.Cluster) (volume.Store, error) { return fake.New(h.id, cl), nil }
 			if err := session.AddStore("fake", 2, open); err != nil {

@@ -27,8 +27,10 @@ var faultKinds = map[string]func(*injection){
 	"paused-leader": (*injection).pausedLeader,
 	"lost-answer":   (*injection).lostAnswer,
 	"clock-jump":    (*injection).clockJump,
+	"clocks-jump":   (*injection).clocksJump,
 	"blackout":      (*injection).blackout,
 	"bad-disk":      (*injection).badDisk,
+	"full-hosts":    (*injection).fullHosts,
 	"hung-disk":     (*injection).hungDisk,
 	"wiped-disk":    (*injection).wipedDisk,
 	"restored-disk": (*injection).restoredDisk,
@@ -208,14 +210,27 @@ func (f *injection) otherThan(s *server) *server {
 	return f.servers[(slices.Index(f.servers, s)+1)%len(f.servers)]
 }
 
-// clockJump moves a wall clock by up to 28 hours in either direction, and back.
+// clockJump moves a wall clock by up to 40 days in either direction, and back.
 func (f *injection) clockJump() {
 	m, d := f.anyMachine(), f.duration()
-	jump := pickWith(f.random, 20*time.Second, 10*time.Minute, 28*time.Hour) * pickWith[time.Duration](f.random, 1, -1)
+	jump := pickWith(f.random, 20*time.Second, 10*time.Minute, 28*time.Hour, 40*24*time.Hour)
+	jump *= pickWith[time.Duration](f.random, 1, -1)
 	f.announce("clock-jump: the clock of %s is off by %s for %s", m.name, jump, d)
 	m.moveClock(jump)
 	f.sleep(d)
 	m.moveClock(-jump)
+}
+
+// clocksJump moves the wall clocks of all servers ahead and back, as a wrong time server does.
+func (f *injection) clocksJump() {
+	const jump = 40 * 24 * time.Hour
+	d := f.duration()
+	f.announce("clocks-jump: the clocks of all servers are off by %s for %s", jump, d)
+	for _, s := range f.servers {
+		s.moveClock(jump)
+		defer s.moveClock(-jump)
+	}
+	f.sleep(d)
 }
 
 // powerLoss turns a client's machine off, with its guests.

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/drivers/fake"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // badDisk makes a server's disk slow or full.
@@ -16,6 +19,27 @@ func (f *injection) badDisk() {
 	disk.degrade(400*time.Millisecond, how == "full")
 	f.sleep(d)
 	disk.degrade(0, false)
+}
+
+// fullHosts fills the disks of one client's hosts, or of all hosts. Every call that makes a disk fails, and deletions
+// still work.
+func (f *injection) fullHosts() {
+	clients, d, script := f.clients, f.duration(), normalScript()
+	if f.random.IntN(2) == 0 {
+		clients = clients[f.random.IntN(len(clients)):][:1]
+	}
+	for _, method := range []string{"create", "rebuild", "resize", "import_disks", "prepare_migration"} {
+		script.Failures = append(script.Failures, fake.Failure{When: fake.When{Method: method},
+			Kind: driver.KindExhausted, Message: "no space left on device"})
+	}
+	for _, c := range clients {
+		f.announce("full-hosts: the disks of %s are full for %s", c.name, d)
+		for _, h := range c.hosts {
+			h.script(script)
+			defer h.script(normalScript())
+		}
+	}
+	f.sleep(d)
 }
 
 // hungDisk makes the leader's disk hang. In a run without other kinds of faults, another server must

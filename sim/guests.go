@@ -24,7 +24,10 @@ type guests struct {
 
 // copies are the guests of one instance.
 type copies struct {
-	power   map[structs.HostID]driver.PowerState
+	power map[structs.HostID]driver.PowerState
+	// content has the data of each guest. It is set before a guest appears, and stays after its removal.
+	content map[structs.HostID]content
+	leaving content  // of the guest that a migration has last read
 	slot    string   // the name that a driver got for a guest of a job, or ""
 	built   bool     // a user has seen the instance after its build
 	givenUp bool     // a user has asked for an operation that discards the disks
@@ -86,9 +89,18 @@ func (g *guests) update(id structs.InstanceID, f func(*copies)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.byID[id] == nil {
-		g.byID[id] = &copies{power: map[structs.HostID]driver.PowerState{}, declaredOff: map[structs.HostID]bool{}}
+		g.byID[id] = &copies{power: map[structs.HostID]driver.PowerState{}, declaredOff: map[structs.HostID]bool{},
+			content: map[structs.HostID]content{}}
 	}
 	f(g.byID[id])
+}
+
+// expect sets the content of the next guest of an instance on a host. A guest that exists keeps its content, because
+// the driver refuses to replace it.
+func (c *copies) expect(host structs.HostID, data content) {
+	if _, exists := c.power[host]; !exists {
+		c.content[host] = data
+	}
 }
 
 var powerNames = map[driver.PowerState]string{driver.PowerNoState: "missing", driver.PowerRunning: "running",

@@ -104,13 +104,16 @@ type replayed map[uint64]state.Reader
 func (w *world) replay(log []*raft.Log) replayed {
 	orphans := map[structs.InstanceID]structs.HostID{}
 	store := state.NewStore()
-	store.KeepDecoded(1) // packing must have no effect, and the servers have too few entities for it
+	store.KeepDecoded(1)       // packing must have no effect, and the servers have too few entities for it
+	var changed []state.Change // by the last entry
 	store.OnCommit(func(index uint64, changes []state.Change) {
+		changed = append(changed, changes...)
 		for _, c := range changes {
 			w.verify(appliedOnce, atIndex(index, checkChange(c)))
 		}
 	})
 	w.losses.reset()
+	w.contents.reset()
 	machine, states := consensus.NewMachine(store), replayed{0: store.Snapshot()}
 	left := map[leftHost]bool{}
 	for _, l := range log {
@@ -132,9 +135,26 @@ func (w *world) replay(log []*raft.Log) replayed {
 		w.verify(portsFollow, atIndex(r.Index(), checkPorts(r)))
 		w.verify(operationsEnd, atIndex(r.Index(), checkOperations(r)))
 		w.checkJobs(before, r)
+		w.followContents(before, r, l.Data, results.([]fsm.Result), changed)
+		changed = nil
 	}
+	w.verify(dataReachable, w.contents.checkReachable(store.Snapshot(), &w.guests))
+	w.verify(lossShown, w.contents.checkRecorded(store.Snapshot()))
 	w.verify(nothingLost, w.ledger.missing())
 	return states
+}
+
+// followContents passes a log entry to the ledger of contents.
+func (w *world) followContents(before, after state.Reader, entry []byte, results []fsm.Result, changes []state.Change) {
+	if state.IndexOffset(before) != state.IndexOffset(after) {
+		w.contents.reset()
+		return
+	}
+	w.contents.noteRequests(before, entry, results)
+	for _, c := range changes {
+		w.contents.noteChange(before, after.Index(), c)
+		w.verify(lastBackupStays, atIndex(after.Index(), w.contents.checkExpiry(after, c, &w.saved)))
+	}
 }
 
 func atIndex(index uint64, err error) error {

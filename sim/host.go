@@ -48,6 +48,7 @@ type plugin struct {
 	process seeded.Process
 	agent   context.Context
 	guests  *guests
+	host    structs.HostID
 }
 
 // invoke makes a call in the driver's process. It is canceled when the agent is killed, and at its
@@ -79,7 +80,30 @@ func (p plugin) Create(ctx context.Context, r *driver.InstanceSpec) (*driver.Ins
 	if r.ProjectID == jobProject {
 		p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.slot = r.Name })
 	}
+	p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.expect(p.host, content(r.OperationID)) })
 	return invoke(ctx, p, p.Driver.Create, r)
+}
+
+// The next four methods carry the content of a guest through its migrations.
+
+func (p plugin) ExportDisks(ctx context.Context, r *driver.MigrateRequest) ([]*driver.DiskFile, error) {
+	p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.leaving = c.content[p.host] })
+	return p.Driver.ExportDisks(ctx, r)
+}
+
+func (p plugin) ImportDisks(ctx context.Context, r *driver.MigrateRequest) error {
+	p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.expect(p.host, c.leaving) })
+	return p.Driver.ImportDisks(ctx, r)
+}
+
+func (p plugin) CheckMigrateSource(ctx context.Context, r *driver.MigrateRequest) (*driver.MigrateCheck, error) {
+	p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.leaving = c.content[p.host] })
+	return p.Driver.CheckMigrateSource(ctx, r)
+}
+
+func (p plugin) PrepareMigration(ctx context.Context, r *driver.MigrateRequest) error {
+	p.guests.update(structs.InstanceID(r.InstanceID), func(c *copies) { c.expect(p.host, c.leaving) })
+	return p.Driver.PrepareMigration(ctx, r)
 }
 
 func (p plugin) Rebuild(ctx context.Context, r *driver.InstanceSpec) (*driver.InstanceStatus, error) {

@@ -102,6 +102,9 @@ func checkClaims(r state.Reader, found map[structs.InstanceID]structs.HostID) er
 		orphans[o.HostID] = orphans[o.HostID].Add(o.Used)
 		found[o.Guest.InstanceID] = o.HostID
 	}
+	for o := range instances.KeptOrphans(r) {
+		orphans[o.HostID] = orphans[o.HostID].Add(o.Used)
+	}
 	cluster := settings.GetClusterSettings(r)
 	for u := range instances.HostUsages(r) {
 		capacity := instances.GetHost(r, u.HostID).Capacity(cluster)

@@ -26,6 +26,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/kept"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	networkservice "github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -81,7 +82,7 @@ func (w *world) newJobs(srv *cluster.Server) *job.Service {
 	return job.New(core, job.Options{Compute: s.compute, Network: s.network, Volumes: s.volumes, Tokens: w})
 }
 
-// duties returns the duties for jobs, drains and the rebalancer.
+// duties returns the duties for jobs, drains, the rebalancer, kept disks and backups.
 func (a *agent) duties() []cluster.Duty {
 	duty := func(name string, keep func(context.Context, cluster.Lead)) cluster.Duty {
 		return cluster.Duty{Name: name, Start: func(ctx context.Context, l cluster.Lead) (stop func(), err error) {
@@ -93,6 +94,8 @@ func (a *agent) duties() []cluster.Duty {
 	return []cluster.Duty{
 		duty("jobs", func(ctx context.Context, l cluster.Lead) { a.jobs.Keep(ctx, l, a.logger) }),
 		duty("drains", func(ctx context.Context, l cluster.Lead) { a.admin.maintenance.KeepDrains(ctx, l, a.logger) }),
+		duty("kept-disks", func(ctx context.Context, l cluster.Lead) { kept.Expire(ctx, l) }),
+		duty("backups", expireBackups),
 		duty("rebalancer", func(ctx context.Context, l cluster.Lead) {
 			a.admin.maintenance.KeepBalance(ctx, l, a.logger)
 		}),

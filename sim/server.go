@@ -50,6 +50,7 @@ func (s *server) startServer(a *agent) (err error) {
 		return err
 	}
 	a.jobs, a.admin = s.w.newJobs(a.server), s.w.newServices(a.server)
+	s.w.serveBackups(a)
 	a.closers = append(a.closers, func() { _ = a.server.Close(false) })
 	if err := s.serve(a, gossip.Tags{Role: "server", Expect: expect, Bootstrap: a.server.HasState()}); err != nil {
 		return err

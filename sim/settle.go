@@ -23,6 +23,7 @@ func (w *world) settle() {
 		w.await(jobsSettle, w.onState(func(r state.Reader) error { return cmp.Or(w.idle(r, attempts), check(r)) }))
 	}
 	w.await(guestsMatch, w.onState(w.guests.match))
+	w.await(lossShown, w.onState(w.lossesAreProblems))
 	w.await(addressesUnique, w.onState(w.fillSubnet))
 }
 

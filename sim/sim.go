@@ -55,12 +55,14 @@ type world struct {
 	servers []*server
 	clients []*clientMachine
 
-	trace   tracer
-	history history
-	ledger  ledger
-	guests  guests
-	losses  losses
-	serial  atomic.Int64 // of ids
+	trace    tracer
+	history  history
+	ledger   ledger
+	guests   guests
+	losses   losses
+	contents contents
+	saved    savedContents
+	serial   atomic.Int64 // of ids
 	// repairing is held from the loss of a server's data until the server has caught up. Raft does not
 	// survive two such losses at once.
 	repairing     sync.Mutex
@@ -82,8 +84,8 @@ func Run(o Options) error {
 	if err != nil {
 		return err
 	}
-	for _, phase := range []func(){w.start, w.createProject, w.createJobs, func() { w.runLoad(faults) }, w.settle,
-		w.checkLog} {
+	for _, phase := range []func(){w.start, w.createProject, w.createBackupPolicy, w.createJobs,
+		func() { w.runLoad(faults) }, w.settle, w.checkLog} {
 		if phase(); w.ctx.Err() != nil {
 			return context.Cause(w.ctx)
 		}
@@ -142,6 +144,7 @@ func (w *world) runLoad(faults []plannedFault) {
 			repeat((&user{w, fmt.Sprint("user-", i+1)}).act)
 		}
 	}
+	repeat((&user{w, "data-owner"}).tendData)
 	if w.Jobs {
 		repeat((&user{w, "owner"}).actOnJobs)
 	}

@@ -24,6 +24,7 @@ type Servers interface {
 	// Chunk calls a method that returns a backups.Reply. The caller must not change data afterwards.
 	Chunk(ctx context.Context, work backups.Work, method string, sum, data []byte) (*backups.Reply, error)
 	Commit(ctx context.Context, work backups.Work, result *backups.Result) error
+	Kept(ctx context.Context, req *backups.KeptRequest) (*backups.SessionReply, error)
 }
 
 // Mover executes the backups and restores of one host. It is safe for concurrent use.
@@ -34,7 +35,8 @@ type Mover struct {
 	// offering is the same for exports. It is apart, so that a slow reader holds up no backup.
 	offering chan struct{}
 
-	sessions sync.Map // of exports and imports, by operation id
+	sessions    sync.Map // of exports and imports, by operation id
+	openingKept sync.Mutex
 }
 
 // NewMover returns the mover for a host's driver. One for volumes alone needs no driver.

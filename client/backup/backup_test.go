@@ -50,6 +50,10 @@ func (m *memory) Chunk(_ context.Context, _ backups.Work, method string,
 	return &backups.Reply{Has: has, Data: data}, nil
 }
 
+func (m *memory) Kept(context.Context, *backups.KeptRequest) (*backups.SessionReply, error) {
+	return nil, errors.New("no host keeps a disk")
+}
+
 func (m *memory) Commit(_ context.Context, _ backups.Work, result *backups.Result) error {
 	m.saved = result
 	return nil

@@ -44,7 +44,7 @@ func (m *Mover) Offer(ctx context.Context, spec *driver.InstanceSpec, names []st
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	last, err := m.runSession(ctx, &driver.OpenDisksRequest{Spec: spec, Names: names, Quiesce: quiesce})
+	last, err := m.runSession(ctx, &driver.OpenDisksRequest{Spec: spec, Names: names, Quiesce: quiesce}, nil)
 	if err == nil && last == nil {
 		return structs.Errorf(structs.KindTimeout, "nobody has read the export for %s", idleTime)
 	}
@@ -54,13 +54,14 @@ func (m *Mover) Offer(ctx context.Context, spec *driver.InstanceSpec, names []st
 // Receive keeps the disks of a stopped guest open for writing until a request to Serve closes them, or none comes.
 // It reports whether the import is finished: all its data is flushed then.
 func (m *Mover) Receive(ctx context.Context, spec *driver.InstanceSpec, names []string) (finished bool, err error) {
-	last, err := m.runSession(ctx, &driver.OpenDisksRequest{Spec: spec, Names: names, Write: true})
+	last, err := m.runSession(ctx, &driver.OpenDisksRequest{Spec: spec, Names: names, Write: true}, nil)
 	return err == nil && last != nil && last.Verb == backups.VerbFinish, err
 }
 
-// runSession returns the request that has ended the session, or nil if it was idle.
-func (m *Mover) runSession(ctx context.Context,
-	req *driver.OpenDisksRequest) (last *backups.SessionRequest, err error) {
+// runSession returns the request that has ended the session, or nil if it was idle. opened, unless it is nil, gets
+// the session when the disks are open, and must have room for it.
+func (m *Mover) runSession(ctx context.Context, req *driver.OpenDisksRequest,
+	opened chan<- *session) (last *backups.SessionRequest, err error) {
 	op := structs.OperationID(req.Spec.OperationID)
 	s := &session{id: rand.Text(), write: req.Write, used: make(chan struct{}, 1),
 		closing: make(chan *backups.SessionRequest), ended: make(chan struct{})}
@@ -75,6 +76,9 @@ func (m *Mover) runSession(ctx context.Context,
 			s.disks = append(s.disks, newSessionDisk(ctx, d))
 		}
 		m.sessions.Store(op, s)
+		if opened != nil {
+			opened <- s
+		}
 		last = s.await(ctx, progress)
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -187,6 +191,9 @@ func (s *session) access(ctx context.Context, req *backups.SessionRequest) (*bac
 		return nil, structs.Errorf(structs.KindInvalid, "invalid disk %d (want 0 to %d)", req.Disk, len(s.disks)-1)
 	}
 	d := s.disks[req.Disk]
+	if req.Verb == backups.VerbMap {
+		return d.describe(), nil
+	}
 	if count := chunksIn(d.Size); req.Index < 0 || req.Index >= count {
 		return nil, structs.Errorf(structs.KindInvalid, "invalid chunk %d (want 0 to %d)", req.Index, count-1)
 	}

@@ -56,6 +56,18 @@ func (d *sessionDisk) read(ctx context.Context, index int64) (*backups.SessionRe
 	return &backups.SessionReply{Data: c.data}, err
 }
 
+// describe returns the size of the disk, and the chunks that may have data.
+func (d *sessionDisk) describe() *backups.SessionReply {
+	reply := &backups.SessionReply{}
+	reply.Result.Disks = []backups.Disk{{Name: d.Name, Size: d.Size}}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, index := range d.filled {
+		reply.Chunks = reply.Chunks.Add(index, backups.Sum{})
+	}
+	return reply
+}
+
 // write fills a chunk with data, and its rest with zeros.
 func (d *sessionDisk) write(ctx context.Context, index int64, data []byte) error {
 	offset, given := index*backups.ChunkSize, int64(len(data))

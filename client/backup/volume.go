@@ -29,8 +29,12 @@ func (m *Mover) FillVolume(ctx context.Context, work backups.Work, export Export
 	if err != nil {
 		return err
 	}
-	fill := m.filler(work, plan)
-	return export.open(ctx, plan, func(ctx context.Context, opened *driver.OpenedDisks, progress func()) error {
+	return export.write(ctx, plan, m.filler(work, plan))
+}
+
+// write is open for a function that writes to the volume. It flushes the volume afterwards.
+func (e Export) write(ctx context.Context, plan *backups.Plan, fill useFunc) error {
+	return e.open(ctx, plan, func(ctx context.Context, opened *driver.OpenedDisks, progress func()) error {
 		if err := fill(ctx, opened, progress); err != nil {
 			return err
 		}

@@ -306,6 +306,9 @@ func stepSpawn(ctx context.Context, j *job) (instances.PowerState, error) {
 		return instances.PowerNoState, err
 	}
 	j.machine = j.r.MachineOf(st)
+	if st.Inherited {
+		j.data = []byte(instances.DisksInherited)
+	}
 	return instances.PowerState(st.Power), nil
 }
 

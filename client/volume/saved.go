@@ -33,7 +33,11 @@ func (a *Agent) createFromSaved(ctx context.Context, s Store, e *entry, as *volu
 	if err := s.Create(ctx, &as.Layout, Source{Passphrase: as.Passphrase}); err != nil || !hasData(s) {
 		return err
 	}
-	return a.cfg.Backups.FillVolume(ctx, workOf(as), func(ctx context.Context, use func(string) error) error {
+	fill := a.cfg.Backups.FillVolume
+	if as.Job.Saved.KeptID != "" {
+		fill = a.cfg.Backups.FillFromKept
+	}
+	return fill(ctx, workOf(as), func(ctx context.Context, use func(string) error) error {
 		return whileConnected(ctx, s, e, as, func(disk *driver.Volume) error {
 			return qemuimg.Serve(ctx, encrypted(disk, as), true, use)
 		})

@@ -39,6 +39,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi/audit"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/kept"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/notification"
@@ -102,7 +103,8 @@ type agent struct {
 	hasJobs chan struct{} // closed when jobs is set
 
 	backups    *backup.Service // nil on a pure client
-	hasBackups chan struct{}   // closed when backups is set
+	kept       *kept.Service
+	hasBackups chan struct{} // closed when backups is set
 
 	maintenance    *maintenance.Service // nil on a pure client
 	hasMaintenance chan struct{}        // closed when maintenance is set

@@ -7,9 +7,11 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/backup"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
+	"github.com/kilonova-cloud/kilonova/server/kept"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -23,6 +25,9 @@ func (a *agent) keepBackups(cfg *cluster.Config) {
 			a.backups.Keep(ctx, l)
 		case <-ctx.Done():
 		}
+	}))
+	cfg.Duties = append(cfg.Duties, backgroundDuty("kept-disks", func(ctx context.Context, l cluster.Lead) {
+		kept.Expire(ctx, l)
 	}))
 	cfg.Duties = append(cfg.Duties, backgroundDuty("idle-imports", func(ctx context.Context, l cluster.Lead) {
 		backup.KeepImports(ctx, l)
@@ -60,8 +65,16 @@ func (a *agent) newBackups() error {
 	for _, method := range backup.HostMethods {
 		cluster.AllowHost(a.server, method, func(r *backups.Request) structs.HostID { return r.HostID })
 	}
+	a.newKept()
 	close(a.hasBackups)
 	return nil
+}
+
+// newKept creates the service of kept disks, and lets the hosts of volumes call it.
+func (a *agent) newKept() {
+	a.kept = kept.New(a.server, a.server, a.logger.Named("kept-disks"))
+	rpc.Handle(a.rpc, backups.MethodKept, rpc.AnyAgent, a.kept.Serve)
+	cluster.AllowHost(a.server, backups.MethodKept, func(r *backups.KeptRequest) structs.HostID { return r.HostID })
 }
 
 // otherServers returns the RPC addresses of this server's Raft peers.

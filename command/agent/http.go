@@ -209,6 +209,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 			Compute:       computing,
 			Jobs:          a.newJobs(job.Options{Compute: computing, Network: own, Volumes: storage}, auth),
 			Backups:       a.backups,
+			Kept:          a.kept,
 			Maintenance:   a.newMaintenance(computing),
 			Transport:     a.link.Transport,
 			ReadJob:       jobfile.ReadPlain,

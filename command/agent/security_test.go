@@ -148,6 +148,7 @@ func requestsAs(h *instances.Host) map[string]any {
 		backups.MethodPut:     &backups.Request{HostID: id},
 		backups.MethodGet:     &backups.Request{HostID: id},
 		backups.MethodCheck:   &backups.Request{HostID: id},
+		backups.MethodKept:    &backups.KeptRequest{HostID: id},
 		backups.MethodCommit:  streamed{&backups.Request{HostID: id}},
 	}
 }

@@ -64,7 +64,13 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 			return nil, err
 		}
 	}
-	return h.firstStart(ctx, g, spec)
+	status, err := h.firstStart(ctx, g, spec)
+	if err == nil && h.inherits(spec) {
+		// A guest that had files has left nothing in the pool. After an error the cluster keeps the old guest.
+		left, _ := h.storage.pool.leftBy(ctx, spec.InstanceID, spec.LostHostID)
+		status.Inherited = len(left) > 0
+	}
+	return status, err
 }
 
 // build makes the disks of a new system, with a root disk of size bytes, and defines its guest.

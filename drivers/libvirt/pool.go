@@ -231,12 +231,24 @@ func (p *pool) succeed(ctx context.Context, id string, role domain.Role, old str
 // inherit gives the host the disks that an instance has on a lost host, if the pool has them. Images of
 // other hosts are stale, whatever their numbers.
 func (p *pool) inherit(ctx context.Context, id, lostHostID string) error {
+	left, err := p.leftBy(ctx, id, lostHostID)
+	for _, role := range exportedRoles {
+		if err == nil && left[role] != "" {
+			err = p.succeed(ctx, id, role, left[role], false)
+		}
+	}
+	return err
+}
+
+// leftBy returns the newest image of each disk of an instance that a lost host has used.
+func (p *pool) leftBy(ctx context.Context, id, lostHostID string) (map[domain.Role]string, error) {
 	all, err := p.List(ctx, id+"_")
 	if err != nil {
-		return err
+		return nil, err
 	}
+	left := map[domain.Role]string{}
 	for _, role := range exportedRoles {
-		latest, highest := "", 0
+		highest := 0
 		for _, image := range all {
 			n, err := strconv.Atoi(strings.TrimPrefix(image, imagePrefix(id, role)))
 			if err != nil || n <= highest {
@@ -244,19 +256,14 @@ func (p *pool) inherit(ctx context.Context, id, lostHostID string) error {
 			}
 			notes, err := p.Notes(ctx, image)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			if notes[noteHost+notes[noteAgent+lostHostID]] != "" {
-				latest, highest = image, n
-			}
-		}
-		if latest != "" {
-			if err := p.succeed(ctx, id, role, latest, false); err != nil {
-				return err
+				left[role], highest = image, n
 			}
 		}
 	}
-	return nil
+	return left, nil
 }
 
 // sign notes the cluster's id of the host with the disks of an instance, for inherit. p may be nil.

@@ -16,4 +16,6 @@ const (
 	DestroysFirst    Fault = "destroys-first"     // a job stops or deletes a guest without trying its successor
 	RevertErases     Fault = "revert-erases"      // a revert replaces an instance whose disk has grown
 	TrustsAnyClock   Fault = "trusts-any-clock"   // deletions and schedules follow a clock that is wrong
+	EvacuationErases Fault = "evacuation-erases"  // a returning host destroys the disks of evacuated instances
+	RepairErases     Fault = "repair-erases"      // a job deletes the disks of an instance that it replaces
 )

@@ -107,11 +107,12 @@ var table = []suite{
 	},
 	{
 		name: "backups", estimate: 35 * time.Minute,
-		own: "server/backup client/backup command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go " +
+		own: "server/backup server/kept client/backup " +
+			"command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go " +
 			"drivers/libvirt/pull.go scripts/debian-13",
 		setup: []string{build, "scripts/deps/install long", tickingGuest},
 		steps: []step{
-			{name: "e2e", command: e2e, tests: "^Test((Backup|Import)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
+			{name: "e2e", command: e2e, tests: "^Test((Backup|Import|LostDisk)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
 			{name: "debian-13", command: onDebian13 + "./drivers/libvirt " +
 				"-run 'OfOneMoment|SurvivesTheReader|JobEndsEarly|OpenEncrypted|OpenDisksInFiles' -built-guest"},
 		},

@@ -532,11 +532,12 @@ func compareGuests(r state.Reader, req *instances.HostReconcileRequest) *instanc
 			resp.Images = append(resp.Images, ins.ImageSHA512)
 		}
 	}
-	resp.Images = slices.Compact(slices.Sorted(slices.Values(resp.Images)))
 	guests := map[structs.InstanceID]instances.Guest{}
 	for _, g := range req.Guests {
 		guests[g.InstanceID] = g
 	}
+	compareKept(r, req.HostID, guests, resp)
+	resp.Images = slices.Compact(slices.Sorted(slices.Values(resp.Images)))
 	for ins := range instances.InstancesOnHost(r, req.HostID) {
 		g, listed := guests[ins.ID]
 		if ins.OperationID == "" && !ins.Deleted() && !(req.Brief && listed && g.Matches(ins)) {
@@ -545,6 +546,7 @@ func compareGuests(r state.Reader, req *instances.HostReconcileRequest) *instanc
 	}
 	for _, g := range req.Guests {
 		switch ins, orphan := instances.GetInstance(r, g.InstanceID), instances.AsOrphan(r, req.HostID, g); {
+		case orphan != nil && orphan.Kept != nil: // see compareKept
 		case orphan != nil && orphan.Remove:
 			resp.Destroy = append(resp.Destroy, g)
 		case ins == nil:
@@ -558,22 +560,50 @@ func compareGuests(r state.Reader, req *instances.HostReconcileRequest) *instanc
 	}
 	// deleted while the host was down, and the guest is gone by itself
 	for ins := range instances.InstancesOnHost(r, req.HostID) {
-		if _, listed := guests[ins.ID]; ins.Deleted() && ins.Cleanup && !listed {
+		_, listed := guests[ins.ID]
+		o := instances.GetOrphan(r, ins.ID, req.HostID)
+		if ins.Deleted() && ins.Cleanup && !listed && (o == nil || o.Kept == nil) {
 			resp.Destroy = append(resp.Destroy, instances.Guest{InstanceID: ins.ID, Generation: ins.Generation})
 		}
 	}
 	return resp
 }
 
+// compareKept adds to resp what a host is to do with its kept orphans. It may have their disks without listing them.
+func compareKept(r state.Reader, host structs.HostID, guests map[structs.InstanceID]instances.Guest,
+	resp *instances.HostReconcileResponse) {
+	for o := range instances.KeptOrphansOnHost(r, host) {
+		if o.Kept.ImageSHA512 != "" {
+			resp.Images = append(resp.Images, o.Kept.ImageSHA512)
+		}
+		g, listed := guests[o.Guest.InstanceID]
+		on := listed && (g.Busy || g.Power == instances.PowerRunning || g.Power == instances.PowerPaused)
+		target := instances.Guest{InstanceID: o.Guest.InstanceID, Generation: max(g.Generation, o.Guest.Generation)}
+		switch {
+		case g.Generation > o.Kept.Generation: // AsOrphan makes it an ordinary orphan
+		case o.Remove:
+			target.Generation = o.Kept.Generation
+			resp.Destroy = append(resp.Destroy, target)
+		case on || !o.Kept.Off:
+			resp.Keep = append(resp.Keep, target)
+		}
+	}
+}
+
 // orphanReport returns the report of a host's orphans, or nil if they have not changed.
 func orphanReport(r state.Reader, req *instances.HostReconcileRequest) *instances.OrphanReportRequest {
 	report := &instances.OrphanReportRequest{HostID: req.HostID, Epoch: req.Epoch, Now: now()}
 	changed := instances.Unreported(r, req.HostID)
-	var successors []instances.Guest
+	var kept, successors []instances.Guest
 	for _, g := range req.Guests {
 		if o := instances.AsOrphan(r, req.HostID, g); o != nil {
 			old := instances.GetOrphan(r, g.InstanceID, req.HostID)
-			report.Guests, changed = append(report.Guests, g), changed || old == nil || !reflect.DeepEqual(old, o)
+			changed = changed || old == nil || !reflect.DeepEqual(old, o)
+			if o.Kept != nil {
+				kept = append(kept, g)
+			} else {
+				report.Guests = append(report.Guests, g)
+			}
 		} else if jobs.Unrecorded(r, g) {
 			successors, changed = append(successors, g), true
 		} else if replaces := instances.ReplacesOrphan(r, req.HostID, g); replaces ||
@@ -592,6 +622,6 @@ func orphanReport(r state.Reader, req *instances.HostReconcileRequest) *instance
 	if !changed || !settings.Reached(r, fsm.FormatTrust) {
 		return nil
 	}
-	report.Guests = append(report.Guests, successors...)
+	report.Guests = slices.Concat(report.Guests, kept, successors)
 	return report
 }

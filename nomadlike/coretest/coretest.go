@@ -236,6 +236,7 @@ func (c *Core) Drive(fail func(op *instances.Operation) string) {
 	}
 	refused := map[try]bool{} // placements that the state machine has refused; the next host is tried instead
 	for range 1000 {
+		c.tendKept(ctx, now)
 		r := c.store.Snapshot()
 		var plan instances.PlanApplyRequest
 		for e := range instances.PendingEvaluations(r) {
@@ -280,6 +281,23 @@ func (c *Core) Drive(fail func(op *instances.Operation) string) {
 		}
 	}
 	panic("coretest: the operations did not end")
+}
+
+// tendKept plays the hosts that stop and remove kept orphans.
+func (c *Core) tendKept(ctx context.Context, now structs.Time) {
+	r := c.store.Snapshot()
+	for o := range instances.KeptOrphans(r) {
+		h := instances.GetHost(r, o.HostID)
+		if !h.Reachable() || (o.Kept.Off && !o.Remove) {
+			continue
+		}
+		done := instances.InstanceSync{InstanceID: o.Guest.InstanceID, Kept: !o.Remove, CleanedUp: o.Remove}
+		_, err := commands.InstanceSync.Propose(ctx, c, &instances.InstanceSyncRequest{HostID: h.ID, Epoch: h.Epoch,
+			Syncs: []instances.InstanceSync{done}, Now: now})
+		if err != nil {
+			panic(err)
+		}
+	}
 }
 
 // FenceHost makes a host down and records that it is off, so that its instances can be evacuated.

@@ -45,6 +45,9 @@ func (avoidHosts) why(q *query, h *candidate) string {
 	if h.host.ID == q.Shun {
 		return "the slot's previous instance has failed on this host"
 	}
+	if slices.Contains(q.Keepers, h.host.ID) {
+		return "the host keeps earlier disks of the instance: delete them with `kilonova kept-disk delete`"
+	}
 	return "the operation has failed on this host before"
 }
 

@@ -35,19 +35,21 @@ type Request struct {
 	ImageProps   map[string]string
 	Zone         string           // requested availability zone; "" for any
 	Host         string           // name of the requested host; "" for any
-	Avoid        []structs.HostID // hosts where the operation has failed
-	Hints        []byte           // scheduler hints as a JSON object; empty if there are none
-	Move         *Move            // for an instance that already has a host; otherwise nil
-	Networks     []*networks.Network
-	Services     string          // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
-	EC2          bool            // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
-	Blackhole    bool            // networks.HasBlackhole of one of the networks
-	Restriction  string          // networks.Restriction of one of the ports, or ""
-	JobNeeds     string          // jobs.Group.NeedsOfHost of its slot, or ""
-	JobFormat    fsm.Format      // jobs.Group.HostFormat
-	Restores     bool            // a backup is yet to be written to the guest
-	Stores       []string        // of the instance's volumes; "" is any store
-	Shares       []volumes.Share // of the instance's volumes
+	Avoid        []structs.HostID // hosts where the operation has failed, and Keepers
+	// Keepers have kept disks of the instance. A driver has one guest of an instance, so they cannot take it.
+	Keepers     []structs.HostID
+	Hints       []byte // scheduler hints as a JSON object; empty if there are none
+	Move        *Move  // for an instance that already has a host; otherwise nil
+	Networks    []*networks.Network
+	Services    string          // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
+	EC2         bool            // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
+	Blackhole   bool            // networks.HasBlackhole of one of the networks
+	Restriction string          // networks.Restriction of one of the ports, or ""
+	JobNeeds    string          // jobs.Group.NeedsOfHost of its slot, or ""
+	JobFormat   fsm.Format      // jobs.Group.HostFormat
+	Restores    bool            // a backup is yet to be written to the guest
+	Stores      []string        // of the instance's volumes; "" is any store
+	Shares      []volumes.Share // of the instance's volumes
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
 	HardwareError error
@@ -87,6 +89,10 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	}
 	req := requestFor(ins, flavor, host)
 	req.EvaluationID, req.OperationID, req.Avoid = e.ID, op.ID, op.AvoidHosts
+	for o := range instances.KeptOrphansOf(r, ins.ID) {
+		req.Keepers = append(req.Keepers, o.HostID)
+		req.Avoid = append(slices.Clip(req.Avoid), o.HostID)
+	}
 	req.Move, req.Networks = move, networks.DeviceNetworks(r, ins.ID)
 	req.Restores = ins.Incomplete != nil || op.Args.Restore != nil
 	req.Stores, req.Shares = volumes.InstanceStores(r, ins.ID), volumes.InstanceShares(r, ins.ID)

@@ -12,7 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
-	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
 // Verdict says whether an instance could be evacuated.
@@ -140,7 +139,7 @@ func (s *Simulation) evacuate(ctx context.Context, f *Fate) {
 	case host != nil && host.Status != instances.HostDown:
 		d.HostID = host.ID
 	default:
-		if !slices.Contains(operation.Of(instances.OpEvacuate).Allow.VM, ins.VM) {
+		if !commands.Evacuable(ins) {
 			f.Reason = fmt.Sprintf("an administrator must first reset its state, which is %s", ins.VM)
 			reset := ins.Copy()
 			reset.VM = instances.VMError

@@ -101,6 +101,11 @@ func (s *Simulation) Delete(ctx context.Context, ins *instances.Instance) error 
 	if _, err := s.run(ctx, s.operation(ins, instances.OpDelete)); err != nil {
 		return err
 	}
+	for _, o := range slices.Collect(instances.KeptOrphansOf(s.State(), ins.ID)) {
+		if instances.GetHost(s.State(), o.HostID).Reachable() {
+			s.write(func(tx *state.Txn) { commands.ConfirmKept(tx, ins.ID, o.HostID, s.now) })
+		}
+	}
 	for _, a := range disks {
 		v := volumes.GetVolume(s.State(), a.VolumeID)
 		if v != nil && len(v.Jobs) > 0 && v.Jobs[0].Kind == volumes.JobDelete {

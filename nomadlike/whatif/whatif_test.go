@@ -248,7 +248,7 @@ func TestFailoverVerdicts(t *testing.T) {
 	}
 	require.Equal(t, map[structs.InstanceID]string{
 		large: "movable h1 false false false", second: "no_room PlacementCapacity true true true",
-		paused: "movable h1 true true true", withVolume: "data_unreachable  true true true",
+		paused: "movable h1 false true true", withVolume: "data_unreachable  true true true",
 		unborn: "blocked  true true true"}, got)
 
 	zones := failover(w, func(h *instances.Host) string { return h.Zone })

@@ -173,6 +173,7 @@ func statusToProto(in *InstanceStatus) *driverpb.InstanceStatus {
 		MachineType:    in.MachineType,
 		HypervisorName: in.HypervisorName,
 		Damage:         in.Damage,
+		Inherited:      in.Inherited,
 	}
 }
 
@@ -193,6 +194,7 @@ func statusFromProto(in *driverpb.InstanceStatus) *InstanceStatus {
 		MachineType:    in.MachineType,
 		HypervisorName: in.HypervisorName,
 		Damage:         in.Damage,
+		Inherited:      in.Inherited,
 	}
 }
 

@@ -400,6 +400,9 @@ type InstanceStatus struct {
 	// Damage says why the guest cannot start again, for example that a disk is missing; "" if the
 	// driver knows no reason. The agent then destroys no other guest of the instance.
 	Damage string
+	// Inherited says that the guest has the data of all local disks of the guest on InstanceSpec.LostHostID. Only
+	// Create sets it. Without it, the cluster keeps the old guest, and tells the owner that the disks were lost.
+	Inherited bool
 	// Devices are the volumes and interfaces of the guest as it sees them. Create, Rebuild, Recover
 	// and Inspect return them; List may leave them out.
 	Devices []AttachedDevice

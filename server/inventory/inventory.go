@@ -116,8 +116,15 @@ func describe(entity any) api.Resource {
 	case *images.ImageMember, *ec2s.Import:
 		r.ID = field(v, "ImageID")
 	case *instances.Orphan:
+		if v.Kept != nil {
+			return describe(v.Kept)
+		}
 		r = describe(v.Guest.Origin)
 		r.ID = string(v.Guest.InstanceID)
+	case *instances.DiskLoss:
+		r.ID = string(v.InstanceID)
+	case *volumes.KeptRoot:
+		r.ID = string(v.VolumeID)
 	case *object:
 		r.ID = v.bucket.Name + "/" + v.Key
 	}

@@ -57,6 +57,8 @@ var kinds = []kind{
 	newKind("instance", api.FateStays, instances.Instances, (*purge).instance),
 	newKind("backup", api.FateStays, ownBackups, (*purge).instanceBackup),
 	newKind("orphan", api.FateStays, unknownGuests, (*purge).orphan),
+	newKind("kept-disk", api.FateStays, keptDisks, (*purge).keptDisk),
+	newKind("disk-loss", api.FateStays, instances.ProjectDiskLosses, (*purge).diskLoss),
 	newKind("instance-pointer", api.FateStays, regions.Pointers, (*purge).pointer),
 	newKind("server-group", api.FateStays, instances.ServerGroups, (*purge).serverGroup),
 	newKind("allocation", api.FateStays, inTable[providers.Consumer]("consumers"), (*purge).allocation),
@@ -65,6 +67,7 @@ var kinds = []kind{
 	newKind("volume-group-snapshot", api.FateStays, volumes.ProjectGroupSnapshots, (*purge).groupSnapshot),
 	newKind("volume-snapshot", api.FateStays, volumes.ProjectSnapshots, (*purge).snapshot),
 	newKind("volume", api.FateStays, volumes.ProjectVolumes, (*purge).volume),
+	newKind("kept-root-volume", api.FateStays, keptRoots, (*purge).keptRoot),
 	newKind("volume-group", api.FateStays, volumes.ProjectGroups, (*purge).volumeGroup),
 	newKind("volume-backup", api.FateStays, volumes.ProjectBackups, (*purge).backup),
 	newKind("volume-message", api.FateStays, volumes.ProjectMessages, (*purge).message),
@@ -110,6 +113,18 @@ func unknownGuests(rd state.Reader, p structs.ProjectID) iter.Seq[*instances.Orp
 	return state.Where(instances.Orphans(rd), func(o *instances.Orphan) bool {
 		ins := instances.GetInstance(rd, o.Guest.InstanceID)
 		return o.Guest.Origin != nil && o.Guest.Origin.ProjectID == p && (ins == nil || ins.Deleted())
+	})
+}
+
+// keptDisks leaves out the disks that are being deleted. Their host may be down for good, and must not hold up a purge.
+func keptDisks(rd state.Reader, p structs.ProjectID) iter.Seq[*instances.Orphan] {
+	return state.Where(instances.ProjectKeptOrphans(rd, p), func(o *instances.Orphan) bool { return !o.Remove })
+}
+
+// keptRoots returns the marks of volumes in an external Cinder. The other marks go with their volumes.
+func keptRoots(rd state.Reader, p structs.ProjectID) iter.Seq[*volumes.KeptRoot] {
+	return state.Where(volumes.KeptRoots(rd, string(p)), func(mark *volumes.KeptRoot) bool {
+		return volumes.GetVolume(rd, mark.VolumeID) == nil
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -27,12 +28,20 @@ func TestPurgeRemovesOrphansAndKeepsThePartsOfAUsedImage(t *testing.T) {
 		instances.PutInstance(tx, &instances.Instance{ID: "own", ProjectID: "p", Lifecycle: instances.NoDelete})
 		instances.PutOrphan(tx, &instances.Orphan{HostID: host,
 			Guest: instances.Guest{InstanceID: "lost", Origin: &instances.GuestOrigin{ProjectID: "p"}}})
+		instances.PutOrphan(tx, &instances.Orphan{HostID: host, Guest: instances.Guest{InstanceID: "replaced"},
+			Kept: &instances.Kept{ID: "kept", ProjectID: "p"}})
+		instances.PutDiskLoss(tx, &instances.DiskLoss{InstanceID: "replaced", ProjectID: "p"})
+		volumes.KeepRoot(tx, &volumes.Attachment{VolumeID: "external", External: true, Disk: &volumes.Disk{}},
+			volumes.KeptRoot{ProjectID: "p"})
 	})
 	_, err := Purge(t.Context(), core, policy.Caller{}, "p")
 	require.NoError(t, err)
 	require.NotNil(t, images.GetImage(core.Stale(), kernel))
 	require.True(t, instances.GetInstance(core.Stale(), "own").Deleted())
 	require.True(t, instances.GetOrphan(core.Stale(), "lost", host).Remove)
+	require.True(t, instances.GetOrphan(core.Stale(), "replaced", host).Remove)
+	require.Empty(t, slices.Collect(instances.DiskLosses(core.Stale())))
+	require.Nil(t, volumes.GetKeptRoot(core.Stale(), "external"))
 }
 
 func TestPurgeRemovesVersionsAndTheirGrants(t *testing.T) {

@@ -62,6 +62,18 @@ func (p *purge) orphan(o *instances.Orphan) error {
 	return propose(p, commands.OrphanRemove, &instances.OrphanRequest{HostID: o.HostID, InstanceID: o.Guest.InstanceID})
 }
 
+func (p *purge) keptDisk(o *instances.Orphan) error {
+	return propose(p, commands.KeptRemove, &commands.KeptRemoveRequest{ID: o.Kept.ID})
+}
+
+func (p *purge) diskLoss(l *instances.DiskLoss) error {
+	return propose(p, commands.LossAcknowledge, &commands.LossAcknowledgeRequest{InstanceID: l.InstanceID, Index: l.Index})
+}
+
+func (p *purge) keptRoot(mark *volumes.KeptRoot) error {
+	return propose(p, volumes.KeptRootRelease, &volumes.KeptRootRequest{VolumeID: mark.VolumeID})
+}
+
 func (p *purge) pointer(v *regions.Pointer) error {
 	if v.Order != "" { // the instance may yet be created
 		return fmt.Errorf("region %s has not answered the request for it", v.Region)

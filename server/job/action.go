@@ -139,7 +139,7 @@ func (s *Service) create(ctx context.Context, caller policy.Caller, rd state.Rea
 		next := *st.slot
 		next.Version = st.version
 		ports, err := s.inNeutron(caller, st.slot, next.KeepsFloatingIPs(rd)).provide(ctx, st.group(rd),
-			!isExtra(jobs.Get(rd, st.slot.Key), st.slot))
+			!st.slot.IsExtra(jobs.Get(rd, st.slot.Key)))
 		if err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func (s *Service) adjust(ctx context.Context, caller policy.Caller, rd state.Rea
 	}
 	if s.Neutron != nil {
 		ports := s.inNeutron(caller, slot, slot.KeepsFloatingIPs(rd))
-		try(ports.provide(ctx, slot.Spec(rd), !isExtra(jobs.Get(rd, slot.Key), slot)))
+		try(ports.provide(ctx, slot.Spec(rd), !slot.IsExtra(jobs.Get(rd, slot.Key))))
 		try(nil, s.Neutron.Refresh(ctx, s.core, id))
 	}
 	for volumeID, size := range d.sizes {

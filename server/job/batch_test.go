@@ -40,7 +40,7 @@ func TestRunKeepsItsOrderAndItsLogs(t *testing.T) {
 		require.True(t, c.plan(alice, spec).Fits)
 		c.run(spec)
 		c.requireStates(available, jobs.SlotPending, jobs.SlotPending)
-		require.True(t, c.instance(0).StopOnPartition)
+		require.False(t, c.instance(0).StopOnPartition, "it has no retries")
 		c.requireQuiet()
 		c.powerOff(0)
 		c.requireStates(jobs.SlotComplete, available, jobs.SlotPending)

@@ -292,7 +292,7 @@ func (c *cloud) returnHost(id structs.HostID) {
 	h.Session += "+"
 	propose(c, commands.HostRegister, &instances.HostRegisterRequest{Host: h, Now: c.Compute.Time()})
 	for ins := range instances.InstancesOnHost(c.core.Stale(), id) {
-		if ins.Deleted() {
+		if ins.Deleted() && instances.GetOrphan(c.core.Stale(), ins.ID, id) == nil {
 			c.report(ins, instances.InstanceSync{CleanedUp: true})
 		}
 	}

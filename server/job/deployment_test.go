@@ -433,6 +433,7 @@ func TestUnhealthyGuestsAreRebootedOneAtATimeAndThenReplaced(t *testing.T) {
 		c.requireStates(jobs.SlotUnhealthy, jobs.SlotStarting)
 		require.Equal(t, []instances.OperationKind{instances.OpBuild, instances.OpHardReboot}, c.history(1))
 		host := c.instance(1).HostID
+		c.sick[c.instance(0).ID] = false // a check that fails in all slots replaces none
 		c.pass(30 * time.Minute)
 		c.requireDeployed(1, 2)
 		require.Equal(t, host, c.slots()[1].Avoid)

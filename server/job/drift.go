@@ -196,15 +196,11 @@ func (d *difference) compareFloatingIPs(rd state.Reader, j *jobs.Job, slot *jobs
 				d.release = append(d.release, f.ID)
 			}
 		}
-		if from != "" && !found && !isExtra(j, slot) {
+		if from != "" && !found && !slot.IsExtra(j) {
 			d.allocate[id] = from
 		}
 	}
 	d.note("floating_ip", len(d.allocate)+len(d.release) > 0)
-}
-
-func isExtra(j *jobs.Job, slot *jobs.Slot) bool {
-	return slot.Run == 0 && slot.Index >= j.Count(slot.Group).Slots
 }
 
 // volumeOf returns the volume of a slot with a name, or nil if the slot has none or it is missing. Of an

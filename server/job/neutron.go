@@ -143,7 +143,7 @@ func (d *difference) compareExternalPorts(rd state.Reader, j *jobs.Job, slot *jo
 		d.note("network", !portSuits(&networks.Port{NetworkID: p.NetworkID, FixedIPs: p.FixedIPs}, &n, slot.Index))
 		d.note("security_groups", n.SecurityGroups != nil && !slices.Equal(sorted(groups), n.SecurityGroups))
 		d.note("floating_ip", n.FloatingFrom != was[i].FloatingFrom ||
-			n.FloatingFrom != "" && len(p.FloatingIPs) == 0 && !isExtra(j, slot))
+			n.FloatingFrom != "" && len(p.FloatingIPs) == 0 && !slot.IsExtra(j))
 	}
 	for _, p := range ports[len(g.Networks):] {
 		d.extraPorts = append(d.extraPorts, p.ID)

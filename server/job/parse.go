@@ -92,7 +92,8 @@ func parseTemplate(in scope, job *api.JobSpec, spec *api.GroupSpec) jobs.Templat
 		in.add("image", "missing image")
 	}
 	policy := instances.PartitionPolicy(cmp.Or(spec.OnPartition, spec.Hints["on_partition"]))
-	if policy == "" && job.Type == "batch" {
+	// A retry must not run beside the first attempt. Without retries, stopping the guest would only fail the run.
+	if policy == "" && job.Type == "batch" && spec.Batch != nil && spec.Batch.Retries > 0 {
 		policy = instances.PartitionStop
 	}
 	switch policy {

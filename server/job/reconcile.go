@@ -23,7 +23,8 @@ const (
 	// maxReason limits the bytes of a reason, so that the updates of a turn fit into a log entry.
 	maxReason = 500
 
-	wasStopped = "its instance was stopped"
+	wasStopped      = "its instance was stopped"
+	failsEverywhere = "; all slots of its group fail that check, so none is replaced"
 )
 
 // situation is a slot with what the state says about it.
@@ -56,6 +57,8 @@ func (s situation) next() step {
 		return s.await()
 	case deleted && jobs.Gone(s.rd, s.InstanceID):
 		return s.vacate()
+	case deleted && s.hostIs(instances.HostUp) && s.awaitsKeeping():
+		return s.become(jobs.SlotChanging, "")
 	case deleted:
 		return s.lose("a guest of its deleted instance may still run: as an orphan, or on a host that is down and " +
 			"not fenced")
@@ -82,6 +85,12 @@ func (s situation) next() step {
 		return s.retire()
 	}
 	return s.keep()
+}
+
+// awaitsKeeping reports whether the host has yet to confirm that the kept guest of the deleted instance is off.
+func (s situation) awaitsKeeping() bool {
+	o := instances.GetOrphan(s.rd, s.InstanceID, s.host.ID)
+	return o != nil && o.Kept != nil && !o.Kept.Off
 }
 
 func (s situation) stay() step { return step{slot: s.Slot, status: s.Status} }
@@ -146,7 +155,7 @@ func (s situation) vacate() step {
 	return s.stay().with(vacate)
 }
 
-// retire deletes the instance. A guest that has volumes, or that is replaced although it works, may shut down first.
+// retire deletes the instance. A guest that runs may shut down first, so that its programs can finish.
 func (s situation) retire() step {
 	next := s.become(jobs.SlotChanging, "")
 	op := s.newest(instances.OpDelete)
@@ -163,9 +172,10 @@ func (s situation) retire() step {
 	if undeletable {
 		return s.mend("its instance could not be deleted", next.with(remove))
 	}
-	gentle := len(s.Volumes) > 0 || s.Task == jobs.TaskReplace && s.Repairs == 0
+	finished := s.Run > 0 && s.ExitCode != nil && len(s.Volumes) == 0
+	runs := s.ins.VM == instances.VMActive || (s.ins.VM == instances.VMError && s.ins.Power == instances.PowerRunning)
 	switch {
-	case !gentle || s.ins.VM != instances.VMActive || !s.hostIs(instances.HostUp) || s.failed(instances.OpStop):
+	case finished || !runs || !s.hostIs(instances.HostUp) || s.failed(instances.OpStop):
 		return next.with(remove)
 	case s.busy():
 		return next
@@ -251,7 +261,7 @@ func (s situation) moving() bool {
 func (s situation) run() step {
 	switch ins := s.ins; {
 	case ins.VM == instances.VMError:
-		return s.mendByReplacement(s.fault())
+		return s.mendError()
 	case ins.VM != instances.VMStopped:
 		return s.serve()
 	case (s.Task == jobs.TaskAdjust || s.Task == jobs.TaskUpdate) && s.stoppedByUser():
@@ -266,6 +276,18 @@ func (s situation) run() step {
 		return s.mendByReplacement("its guest is off, and will be replaced")
 	}
 	return s.mendByStart("its guest is off, and will be started")
+}
+
+// mendError reboots an instance in ERROR before it replaces it, because most causes of that state leave the disks
+// intact.
+func (s situation) mendError() step {
+	hasGuest := !s.ins.LaunchedAt.IsZero() && s.host != nil
+	if !hasGuest || s.Restarts >= s.spec.Repair.Restarts {
+		return s.mendByReplacement(s.fault())
+	}
+	next := s.begin(jobs.TaskReboot)
+	next.status.Restarts++
+	return s.mend(s.fault(), next)
 }
 
 func (s situation) mendByStart(reason string) step {
@@ -295,10 +317,20 @@ func (s situation) lost() step {
 	switch {
 	case !s.host.ProvesOff(s.ins):
 		return s.lose("its host is down and not fenced")
-	case s.host.Fence != nil && s.ins.VM != instances.VMActive && !s.busy():
+	case s.host.Fence != nil && !s.busy() && (s.ins.VM != instances.VMActive || s.strandedByKeptDisks()):
 		return s.mendByReplacement("its host is fenced, and its instance is to be replaced")
 	}
 	return s.lose("its host is down")
+}
+
+// strandedByKeptDisks reports whether an evacuation has failed while other hosts keep earlier disks of the instance.
+// Those hosts cannot take the instance again, but they can take its successor.
+func (s situation) strandedByKeptDisks() bool {
+	last := s.newest()
+	if last == nil || last.Kind != instances.OpEvacuate || last.Status != instances.OpFailed {
+		return false
+	}
+	return len(slices.Collect(instances.KeptOrphansOf(s.rd, s.InstanceID))) > 0
 }
 
 func (s situation) lose(reason string) step {
@@ -373,16 +405,46 @@ func (s situation) judge() step {
 	if s.Health.Failure == jobs.RunnerIsSilent { // the cause may be the host's, and the command may work
 		return next
 	}
+	replaces := s.Restarts >= r.Restarts
+	if replaces && s.wholeGroupFails() {
+		replaces = false
+		next.status.Reason = clip.Middle(next.status.Reason+failsEverywhere, maxReason)
+	}
 	if r.UnhealthyAfter == 0 || !s.elapsed(markOf("unhealthy", s.Slot, s.Health.Boot), r.UnhealthyAfter) ||
 		s.Health.Verdict != networks.Failing || s.Trial && s.deployment.Active() || s.busy() ||
 		s.ins.VM != instances.VMActive || !s.hostIs(instances.HostUp) {
 		return next
 	}
-	if next = s.begin(jobs.TaskReboot); s.Restarts >= r.Restarts {
+	if next = s.begin(jobs.TaskReboot); replaces {
 		next = s.begin(jobs.TaskReplace)
 	}
 	next.status.Restarts, next.status.Repairs, next.rationed = s.Restarts+1, s.Repairs+1, true
 	return next
+}
+
+// wholeGroupFails reports whether the other slots of the group fail the same check as this slot. The cause is then
+// outside of the guests, such as a database that is down, and new disks would not help. A slot that is being rebooted
+// has no verdict, and counts as failing.
+func (s situation) wholeGroupFails() bool {
+	others := 0
+	for other := range jobs.GroupSlots(s.rd, s.Key, s.Run, s.Group) {
+		switch {
+		case other.Index == s.Index || other.InstanceID == "":
+		case other.Health.Verdict == networks.Passing:
+			return false
+		case other.Health.Verdict == networks.Failing && failedCheck(other) != failedCheck(s.Slot):
+			return false
+		case other.Health.Verdict == networks.Failing || other.Repairs > 0:
+			others++
+		}
+	}
+	return others > 0
+}
+
+// failedCheck returns the part of a slot's failure that names the check.
+func failedCheck(slot *jobs.Slot) string {
+	name, _, _ := strings.Cut(slot.Health.Failure, ": ")
+	return name
 }
 
 // mend records that the slot is unhealthy, and takes a step after the delay of a repair.

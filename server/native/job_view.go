@@ -12,6 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/kept"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -26,6 +27,7 @@ func viewWholeJob(st state.Reader, j *jobs.Job) *api.Job {
 	v.Index, v.Type, v.Slots, v.Status = st.Index(), "service", map[string]int{}, job.Status(st, j)
 	v.UserName = cmp.Or(identities.GetUser(st, j.Owner.UserID), &identities.User{}).Name
 	v.Rollout = viewMark(j.Rollout)
+	v.KeptDisks = kept.OfJob(st, j.ProjectID, j.Job)
 	v.NextLaunch.Time = job.NextLaunch(j, version, time.Now())
 	if d := jobs.CurrentDeployment(st, j); d != nil {
 		v.Deployment = viewDeployment(d)

@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,11 +24,14 @@ func listOrphans(r *httpapi.Request) (any, error) {
 		return nil, err
 	}
 	out := []api.Orphan{}
-	for o := range instances.Orphans(st) {
-		g := o.Guest
+	for _, o := range slices.AppendSeq(slices.Collect(instances.Orphans(st)), instances.KeptOrphans(st)) {
+		g, h := o.Guest, instances.GetHost(st, o.HostID)
+		if h == nil { // only the owner's list has the kept disks of a deleted host
+			continue
+		}
 		v := api.Orphan{InstanceID: string(g.InstanceID), HostID: string(o.HostID), Generation: g.Generation,
-			Host: instances.GetHost(st, o.HostID).Name, PowerState: int(g.Power), VCPUs: g.VCPUs,
-			MemoryMiB: g.MemoryMiB, Removing: o.Remove}
+			Host: h.Name, PowerState: int(g.Power), VCPUs: g.VCPUs,
+			MemoryMiB: g.MemoryMiB, Removing: o.Remove, Kept: o.Kept != nil}
 		if ins := instances.GetInstance(st, g.InstanceID); ins != nil && !ins.Deleted() {
 			v.Name, v.ProjectID, v.Flavor = ins.Name, string(ins.ProjectID), ins.Flavor.Name
 		} else if v.Unknown = true; g.Origin != nil {

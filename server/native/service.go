@@ -25,6 +25,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/kept"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/network"
 	"github.com/kilonova-cloud/kilonova/server/notification"
@@ -47,6 +48,8 @@ type Options struct {
 	Jobs *job.Service
 	// Backups answers the routes of backups, their policies, imports and exports.
 	Backups *backup.Service
+	// Kept answers the routes that change kept disks and their losses.
+	Kept *kept.Service
 	// Volumes creates the volumes that get one disk of a backup. It is nil with an external Block Storage service.
 	Volumes *volume.Service
 	// Images copies images from other regions, and stores unpacked ones; nil with an external Glance.
@@ -111,7 +114,7 @@ func Services(o Options) []*httpapi.Service {
 		s.repairRoutes(), s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(),
 		s.bucketRoutes(), s.imageFileRoutes(),
 		s.rolloutRoutes(), s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),
-		s.keptStateRoutes(), s.importRoutes(), s.exportRoutes()))
+		s.keptStateRoutes(), s.importRoutes(), s.exportRoutes(), s.keptDiskRoutes()))
 	native.Scopes, native.MaxBody = policy.SystemScope, 2*job.MaxBytes
 	return []*httpapi.Service{native}
 }

@@ -123,6 +123,7 @@ var causes = map[*Kind]func(*cloud){
 	hostUnhealthy: func(c *cloud) {
 		c.addHost(func(h *instances.Host) { h.FailedChecks = []instances.FailedCheck{{Blocks: "volumes"}} })
 	},
+	disksLost:   func(c *cloud) { c.put("disk_losses", &instances.DiskLoss{InstanceID: "1", ProjectID: "p"}) },
 	hostOrphans: func(c *cloud) { c.put("orphans", &instances.Orphan{HostID: "h"}) },
 	drainStuck: func(c *cloud) {
 		c.addHost(func(h *instances.Host) { h.Disabled = true })

@@ -42,6 +42,7 @@ var (
 	volumeLost       = newKind("volume-lost", api.SeverityCritical)
 	objectsLost      = newKind("objects-lost", api.SeverityCritical)
 	backupDamaged    = newKind("backup-damaged", api.SeverityCritical)
+	disksLost        = newKind("disks-lost", api.SeverityCritical)
 	jobDown          = newKind("job-down", api.SeverityCritical)
 	balancerDown     = newKind("balancer-down", api.SeverityCritical)
 	regionHeld       = newKind("region-held", api.SeverityCritical)

@@ -98,6 +98,16 @@ func TestLossesOfJobsAreFound(t *testing.T) {
 	requireFound(t, oldfault.RevertErases, "-careless", "^revert-keeps:")
 }
 
+// The ledger of contents finds what the old logic has lost without a user's request.
+func TestLossesOfDataAreFound(t *testing.T) {
+	testtool.Slow(t)
+	t.Parallel()
+	requireFound(t, oldfault.EvacuationErases, "-fault=power-loss", "^data-reachable:")
+	requireFound(t, oldfault.EvacuationErases, "-fault=power-loss", "^last-backup-stays:")
+	requireFound(t, oldfault.RepairErases, "-jobs", "^data-reachable:")
+	requireFound(t, oldfault.TrustsAnyClock, "-fault=clocks-jump", "^data-reachable:")
+}
+
 // requireFound wants a seed that passes, and that has a violation which matches a pattern with an old fault.
 func requireFound(t *testing.T, fault oldfault.Fault, flag, pattern string) {
 	const seeds = 500

@@ -15,6 +15,7 @@ type Verb string
 const (
 	VerbShow   Verb = "show"   // returns Session and Machine, without chunks; it needs no session
 	VerbList   Verb = "list"   // returns Chunks and Next for the chunks of Disk from Index on
+	VerbMap    Verb = "map"    // returns Disk in Result, and in Chunks without sums those that may have data
 	VerbRead   Verb = "read"   // returns Data, the chunk Index of Disk
 	VerbWrite  Verb = "write"  // writes Data to the chunk Index of Disk, and zeros to its rest
 	VerbClose  Verb = "close"  // ends an export, or pauses an import
@@ -30,6 +31,8 @@ type SessionRequest struct {
 	Disk        int                 `codec:"n,omitempty"`
 	Index       int64               `codec:"i,omitempty"`
 	Data        []byte              `codec:"d,omitempty"`
+	// Kept makes the host open the disks of a kept orphan, unless they are open. OperationID is then its Kept.ID.
+	Kept *KeptGuest `codec:"k,omitempty"`
 }
 
 // SessionReply answers a SessionRequest.

@@ -69,6 +69,9 @@ type Arrival struct {
 
 // addHeldKeys indexes an orphan by what its origin names, for OrphansHolding.
 func addHeldKeys(o *Orphan, keys *state.Keys) {
+	if o.Kept != nil { // its guest stays off
+		return
+	}
 	origin := o.Guest.Origin
 	if origin == nil {
 		keys.Add("", "")

@@ -398,6 +398,9 @@ func DeleteHost(t *state.Txn, id structs.HostID) {
 	for _, o := range slices.Collect(OrphansOnHost(t, id)) {
 		DeleteOrphan(t, o.Guest.InstanceID, id)
 	}
+	for _, o := range slices.Collect(KeptOrphansOnHost(t, id)) { // the host may join again with their disks
+		PutOrphan(t, o.WithGuest(t, o.Guest))
+	}
 	hostUsageTable.Delete(t, string(id))
 	SetReported(t, id)
 	networks.AgentForget(t, id)

@@ -34,7 +34,8 @@ func EndHostSessions(tx *state.Txn) {
 }
 
 // CancelExpiries keeps a restored state from destroying guests by itself: those of soft-deleted and
-// shelved instances, and those that moves have left. They may have been put back into use since.
+// shelved instances, kept orphans, and those that moves have left.
+// They may have been put back into use since.
 func CancelExpiries(tx *state.Txn) {
 	for _, old := range slices.Collect(AllInstances(tx)) {
 		if old.VM == VMSoftDeleted || old.VM == VMShelved {
@@ -53,6 +54,12 @@ func CancelExpiries(tx *state.Txn) {
 			o.LeftByMove, o.Remove = false, false
 			PutOrphan(tx, &o)
 		}
+	}
+	for _, old := range slices.Collect(KeptOrphans(tx)) {
+		o := *old
+		o.Kept = new(*old.Kept)
+		o.Kept.Until = 0
+		PutOrphan(tx, &o)
 	}
 }
 

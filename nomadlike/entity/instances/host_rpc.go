@@ -207,6 +207,8 @@ type HostReconcileResponse struct {
 	// guest has. The state is older than the guest, as after the restore of an old backup, so the
 	// guest may be the only copy of the instance: leave it and say so.
 	Newer []NewerGuest `codec:"n,omitempty"`
+	// Keep are kept orphans that the host is to stop and disconnect. It confirms that with InstanceSync.Kept.
+	Keep []Guest `codec:"k,omitempty"`
 	// Images are the hashes of the images that any instance of this host was made from: their disks
 	// may lie on top of the cached files.
 	Images []string `codec:"img"`

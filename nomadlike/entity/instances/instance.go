@@ -358,6 +358,8 @@ type InstanceSync struct {
 	Machine    *Machine `codec:"mach,omitempty" since:"3,drop"`
 	// Cut says that the guest is off, and that the host knows of a cause outside of the guest.
 	Cut bool `codec:"cut,omitempty" since:"9,drop"`
+	// Kept says that a kept orphan is off and disconnected. The fields about its power are not set.
+	Kept bool `codec:"kept,omitempty" since:"19"`
 }
 
 // InstanceUpdateRequest changes what the user may change of an instance (PUT /servers/{id}).
@@ -495,7 +497,7 @@ func PutInstance(t *state.Txn, v *Instance) {
 		case v.Deleted():
 			networks.ReleaseDevice(t, v.ID, v.UpdatedAt)
 			volumes.ReleaseInstance(t, v.ID, false, v.UpdatedAt)
-			volumes.SetInstanceKey(t, v.ID, nil)
+			dropKey(t, v.ID)
 		case v.HostID != old.HostID:
 			v.BindDevices(t, v.UpdatedAt)
 		}

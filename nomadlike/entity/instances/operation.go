@@ -250,6 +250,10 @@ type OperationArgs struct {
 	Restore *Restore `codec:"rst,omitempty" since:"16"`
 	// Disks has the driver's names of the disks that an export reads, the root disk first.
 	Disks []string `codec:"dsk,omitempty" since:"16"`
+	// KeepDisks makes an evacuation leave the old guest as a kept orphan. The state sets it.
+	KeepDisks bool `codec:"keep,omitempty" since:"19"`
+	// ThenEvacuate marks the confirmation of a resize that an evacuation follows. The state sets it.
+	ThenEvacuate bool `codec:"evac,omitempty" since:"19"`
 }
 
 // PriorImage has the fields of an instance that describe its image before a rebuild. It is constant.

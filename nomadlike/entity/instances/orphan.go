@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -13,6 +14,8 @@ import (
 // Orphan is a guest that the state does not account for: its instance is unknown, or has a lower
 // generation, as after the restore of a backup; or a move has ended without a certain result. The
 // guest may be the only copy. It stays an orphan until an operator adopts or removes it.
+//
+// A guest that the cluster has replaced with blank disks is an orphan, too: see Kept.
 type Orphan struct {
 	structs.Meta
 	HostID structs.HostID `codec:"h"`
@@ -24,6 +27,7 @@ type Orphan struct {
 	LeftByMove bool `codec:"mv,omitempty"`
 	// Hardware is that of the claim that the guest had, if the state knew it.
 	Hardware Holdings `codec:"hw,omitempty" since:"3"`
+	Kept     *Kept    `codec:"k,omitempty" since:"19"` // constant; nil unless the guest was replaced
 }
 
 // OrphanReportRequest replaces the orphans of a host with those among Guests. Also list the guest
@@ -57,29 +61,39 @@ type OrphanAdoptRequest struct {
 var orphanTable = state.NewTable("orphans",
 	func(v *Orphan) []string { return []string{string(v.Guest.InstanceID), string(v.HostID)} },
 	state.NewIndex("host", func(v *Orphan, keys *state.Keys) { keys.Add(string(v.HostID)) }),
-	state.NewIndex("held", addHeldKeys))
+	state.NewIndex("held", addHeldKeys),
+	state.NewIndex("kept", addKeptKey),
+	state.NewIndex("keeper", addKeeperKey))
 
 // GetOrphan returns an orphan, or nil.
 func GetOrphan(r state.Reader, id structs.InstanceID, host structs.HostID) *Orphan {
 	return orphanTable.Get(r, string(id), string(host))
 }
 
-// Orphans iterates over all orphans by instance.
-func Orphans(r state.Reader) iter.Seq[*Orphan] { return orphanTable.All(r) }
+// Orphans iterates over all orphans by instance. Like OrphansOf and OrphansOnHost, it leaves out the kept ones.
+func Orphans(r state.Reader) iter.Seq[*Orphan] {
+	return state.Where(orphanTable.All(r), (*Orphan).isUndecided)
+}
 
 // OrphansOf iterates over the orphans of an instance.
 func OrphansOf(r state.Reader, id structs.InstanceID) iter.Seq[*Orphan] {
-	return orphanTable.Scan(r, "id", string(id))
+	return state.Where(orphanTable.Scan(r, "id", string(id)), (*Orphan).isUndecided)
 }
 
 // OrphansOnHost iterates over the orphans of a host.
 func OrphansOnHost(r state.Reader, host structs.HostID) iter.Seq[*Orphan] {
-	return orphanTable.Scan(r, "host", string(host))
+	return state.Where(orphanTable.Scan(r, "host", string(host)), (*Orphan).isUndecided)
 }
 
 // AsOrphan returns the record that a guest should have, or nil if it is no orphan.
 func AsOrphan(r state.Reader, host structs.HostID, g Guest) *Orphan {
 	ins, old := GetInstance(r, g.InstanceID), GetOrphan(r, g.InstanceID, host)
+	if old != nil && old.Kept != nil {
+		if g.Generation <= old.Kept.Generation {
+			return old.WithGuest(r, g)
+		}
+		old = &Orphan{Meta: old.Meta}
+	}
 	leftByMove := ins != nil && lacksSuccessor(r, ins, host, g)
 	if g.InstanceID == "" || ins != nil && g.Generation <= ins.Generation && old == nil && !leftByMove &&
 		!arrivedLate(r, ins, host, g) && !newerThanBackup(r, ins, host, g) {
@@ -191,20 +205,32 @@ func (o *Operation) ArrivalUnknown() bool {
 
 // PutOrphan writes an orphan and adds it to its host's usage.
 func PutOrphan(t *state.Txn, v *Orphan) {
-	u := GetHostUsage(t, v.HostID)
-	if old := GetOrphan(t, v.Guest.InstanceID, v.HostID); old != nil {
-		u.Used = u.Used.Sub(old.Used)
-	}
-	u.Used = u.Used.Add(v.Used)
-	hostUsageTable.Put(t, &u)
+	before := cmp.Or(GetOrphan(t, v.Guest.InstanceID, v.HostID), &Orphan{}).Used
+	changeUsage(t, v, v.Used.Sub(before))
 	orphanTable.Put(t, v)
+	if v.Kept != nil {
+		releaseKey(t, v.Guest.InstanceID)
+	}
 }
 
 // DeleteOrphan removes an orphan and takes it off its host's usage; an unknown one is no error.
 func DeleteOrphan(t *state.Txn, id structs.InstanceID, host structs.HostID) {
-	if old := orphanTable.Delete(t, string(id), string(host)); old != nil {
-		u := GetHostUsage(t, host)
-		u.Used = u.Used.Sub(old.Used)
-		hostUsageTable.Put(t, &u)
+	old := orphanTable.Delete(t, string(id), string(host))
+	if old == nil {
+		return
 	}
+	changeUsage(t, old, Resources{}.Sub(old.Used))
+	if old.Kept != nil {
+		releaseKey(t, id)
+	}
+}
+
+// changeUsage adds to the usage of an orphan's host.
+func changeUsage(t *state.Txn, o *Orphan, more Resources) {
+	if o.Kept != nil && GetHost(t, o.HostID) == nil { // only a kept orphan outlasts the record of its host
+		return
+	}
+	u := GetHostUsage(t, o.HostID)
+	u.Used = u.Used.Add(more)
+	hostUsageTable.Put(t, &u)
 }

@@ -168,6 +168,9 @@ func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	if r.Submit && CurrentVersion(tx, j).RunsAtOnce() {
 		return fsm.None{}, startRun(tx, j, &Run{CreatedAt: j.UpdatedAt})
 	}
+	if j.DeletesVolumes() {
+		deleteKeptRoots(tx, old, j.UpdatedAt)
+	}
 	putJob(tx, j)
 	if j.Goal == Running && (r.Submit || r.Version != nil) {
 		return fsm.None{}, createBalancers(tx, j)

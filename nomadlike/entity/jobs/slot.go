@@ -92,6 +92,8 @@ type Slot struct {
 	Corrects bool `codec:"corr,omitempty"`
 	// Found is what its guest was made from, if its host knows that better than a restored instance.
 	Found *instances.GuestContent `codec:"found,omitempty"`
+	// Temporary says that its instance was created for an extra slot, and that the slot is still extra.
+	Temporary bool `codec:"tmp,omitempty"`
 }
 
 // Prior is what a slot had before a Change.

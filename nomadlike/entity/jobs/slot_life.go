@@ -5,6 +5,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -20,6 +21,7 @@ func align(tx *state.Txn, j *Job, s Slot) {
 		wanted = s.End == "" && !GetRun(tx, s.Key, s.Run).Cancelled
 		kept = wanted
 	}
+	s.Temporary = s.Temporary && s.IsExtra(j)
 	if s.InstanceID == "" && !kept {
 		deletePorts(tx, &s, j.UpdatedAt)
 	}
@@ -49,7 +51,8 @@ func align(tx *state.Txn, j *Job, s Slot) {
 		s.State, s.Reason = SlotChanging, ""
 	}
 	if old := GetSlot(tx, s.Key, s.Ref()); old == nil || old.Status != s.Status || old.InstanceID != s.InstanceID ||
-		len(old.Ports) != len(s.Ports) || len(old.Volumes) != len(s.Volumes) || old.Released != s.Released {
+		len(old.Ports) != len(s.Ports) || len(old.Volumes) != len(s.Volumes) || old.Released != s.Released ||
+		old.Temporary != s.Temporary {
 		putSlot(tx, &s)
 	}
 }
@@ -118,6 +121,7 @@ func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports [
 	s, d := *old, CurrentDeployment(tx, Get(tx, old.Key))
 	s.InstanceID, s.Version, s.Since, s.ExitCode, s.Log = ins.ID, ref.Version, tx.Index(), nil, nil
 	s.Health = Health{Boot: old.Health.Boot + 1}
+	s.Temporary = s.IsExtra(Get(tx, s.Key)) && settings.Reached(tx, fsm.FormatKeeping)
 	s.Status = Status{State: SlotStarting, Repairs: old.Repairs, Covered: old.Covered,
 		Trial: d.Active() && d.Version == ref.Version}
 	if len(old.Ports)+len(old.Volumes) > 0 && s.Run == 0 { // they may be those of another version

@@ -48,7 +48,7 @@ func (s *Slot) deviceIDs() (ids []string) {
 
 // SpareDevices is part of the deletion of an instance. It keeps the ports and volumes of its slot, which may be
 // marked to go with the instance since before fsm.FormatOwners. A deletion by the job also keeps the volumes
-// that users have attached.
+// that users have attached, and the root volume.
 func SpareDevices(tx *state.Txn, ins structs.InstanceID, now structs.Time) {
 	s := SlotOf(tx, ins)
 	if s == nil || !keepsGuests(tx) {
@@ -59,6 +59,7 @@ func SpareDevices(tx *state.Txn, ins structs.InstanceID, now structs.Time) {
 			networks.OutliveDevice(tx, p)
 		}
 	}
+	s.keepRoot(tx, now)
 	for _, a := range slices.Collect(volumes.InstanceDisks(tx, ins)) {
 		stays := slices.Contains(s.deviceIDs(), string(a.VolumeID)) || (s.Task >= TaskReplace && !a.Disk.Made)
 		if stays && a.Disk.DeleteOnTermination {

@@ -119,7 +119,12 @@ func addUsage(tx *state.Txn, p structs.ProjectID, charges []charge, sign int64) 
 
 // checkQuota returns KindQuota if a project has no room for the charges.
 func checkQuota(r state.Reader, p structs.ProjectID, charges []charge) error {
-	limits, used := limitsOf(r, p), QuotaUsage(r, p)
+	return checkUsage(r, p, QuotaUsage(r, p), charges)
+}
+
+// checkUsage is checkQuota for a given usage.
+func checkUsage(r state.Reader, p structs.ProjectID, used map[string]int64, charges []charge) error {
+	limits := limitsOf(r, p)
 	for _, c := range charges {
 		if c.n > 0 && !limits.Allow(c.name, used[c.name]+c.n) {
 			return overQuota(r, c, limits.Of(c.name), used[c.name])

@@ -10,15 +10,17 @@ import (
 
 // This file connects volumes to the backups in targets. Those of backup.go are Cinder's.
 
-// SavedDisk names a disk of a backup in a target.
+// SavedDisk names a disk of a backup in a target, or of a kept orphan.
 type SavedDisk struct {
 	BackupID structs.InstanceBackupID `codec:"b"`
 	Index    int                      `codec:"i,omitempty"`
+	// KeptID replaces BackupID for a disk that a host has kept. If the orphan is gone, the creation fails.
+	KeptID string `codec:"k,omitempty" since:"19"`
 }
 
 // check returns an error unless the disk can be read. d may be nil.
 func (d *SavedDisk) check(r state.Reader) error {
-	if d == nil {
+	if d == nil || d.KeptID != "" {
 		return nil
 	}
 	return backups.CheckRestorable(r, d.BackupID)
@@ -28,6 +30,9 @@ func (d *SavedDisk) check(r state.Reader) error {
 func ReadsSaved(r state.Reader, id structs.InstanceBackupID) bool {
 	return volumeTable.First(r, "backup", string(id)) != nil
 }
+
+// ReadsKept reports whether a volume is being created from a disk of a kept orphan.
+func ReadsKept(r state.Reader, id string) bool { return volumeTable.First(r, "backup", id) != nil }
 
 // BeingRestored reports whether a volume is being created from a disk in a backup target.
 func (v *Volume) BeingRestored() bool { return v.creating() && v.Jobs[0].Saved != nil }

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -164,7 +165,7 @@ var volumeTable = state.NewTable("volumes", func(v *Volume) []string { return []
 			if j := &v.Jobs[i]; j.BackupID != "" && j.Writes() {
 				keys.Add(string(j.BackupID))
 			} else if j.Saved != nil && j.Writes() {
-				keys.Add(string(j.Saved.BackupID))
+				keys.Add(cmp.Or(j.Saved.KeptID, string(j.Saved.BackupID)))
 			}
 		}
 	}),
@@ -213,6 +214,7 @@ func edit(r state.Reader, id structs.VolumeID) (*Volume, error) {
 func putVolume(tx *state.Txn, v *Volume, now structs.Time) {
 	v.yieldSave(tx, now)
 	v.noteFollowed()
+	endKeeping(tx, v)
 	v.UpdatedAt, v.Retired = now, v.Retired && v.unused()
 	account(tx, GetVolume(tx, v.ID), v)
 	volumeTable.Put(tx, v)
@@ -229,6 +231,7 @@ func removeVolume(tx *state.Txn, id structs.VolumeID) {
 	}
 	removeTransfer(tx, id)
 	keyTable.Delete(tx, string(id))
+	keptRootTable.Delete(tx, string(id))
 	old := volumeTable.Delete(tx, string(id))
 	if account(tx, old, nil); old != nil {
 		settleGroup(tx, old.GroupID, old.UpdatedAt)

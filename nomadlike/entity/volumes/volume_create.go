@@ -31,6 +31,8 @@ type Spec struct {
 	// origin gets the origin's passphrase.
 	KeyID      string `codec:"kid,omitempty"`
 	Passphrase []byte `codec:"pw,omitempty"`
+	// Refill leaves the project's kept root volumes out of the check of its quota. Only the state sets it.
+	Refill bool `codec:"-"`
 }
 
 // CreateRequest creates a volume. A missing type or origin is KindNotFound, an unusable one
@@ -77,8 +79,12 @@ func newVolume(tx *state.Txn, s *Spec, requestID string, now structs.Time) (*Vol
 	if err := cmp.Or(v.inherit(from), s.Saved.check(tx)); err != nil {
 		return nil, err
 	}
+	used := QuotaUsage(tx, v.ProjectID)
+	if s.Refill {
+		used = usageBesideKeptRoots(tx, v.ProjectID)
+	}
 	if err := cmp.Or(t.CheckSize(v.SizeGiB), checkSize(tx, v.ProjectID, v.SizeGiB),
-		checkQuota(tx, v.ProjectID, v.charge())); err != nil {
+		checkUsage(tx, v.ProjectID, used, v.charge())); err != nil {
 		return nil, err
 	}
 	if s.GroupID != "" {

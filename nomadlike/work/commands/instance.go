@@ -58,6 +58,7 @@ func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
 			volumes.SetInstanceKey(tx, ins.ID, r.Keys[i])
 		}
 		if i < len(r.Disks) {
+			markRefill(r.Disks[i], jobs.Refills(tx, ins.ProjectID, r.Slot))
 			if err := addDisks(tx, ins, r.Disks[i], op.RequestID, r.Now); err != nil {
 				return nil, err
 			}
@@ -82,6 +83,15 @@ func createInstances(tx *state.Txn, r *instances.InstanceCreateRequest,
 		return ids, jobs.Fill(tx, *r.Slot, &r.Instances[n-1], connected)
 	}
 	return ids, applyRegionFields(tx, r, n)
+}
+
+// markRefill sets Spec.Refill for the new volumes of an instance.
+func markRefill(disks []volumes.DiskSpec, refill bool) {
+	for _, d := range disks {
+		if d.New != nil {
+			d.New.Refill = refill
+		}
+	}
 }
 
 // InstanceConnectedCreate makes instances with their build operations, evaluations and ports.
@@ -205,6 +215,10 @@ var InstanceSync = fsm.Register(19, "instance-sync",
 			return fsm.None{}, err
 		}
 		for _, s := range r.Syncs {
+			if s.Kept {
+				ConfirmKept(tx, s.InstanceID, r.HostID, r.Now)
+				continue
+			}
 			if s.CleanedUp {
 				instances.DeleteOrphan(tx, s.InstanceID, r.HostID)
 			}

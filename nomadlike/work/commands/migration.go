@@ -114,7 +114,7 @@ func trackMigration(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	switch t := operation.Of(op.Kind); op.Status {
 	case instances.OpSucceeded:
 		m.Status = t.MigrationDone
-		if m.Status == instances.MigrationDone && !slices.Contains(op.Lost, op.SourceID) {
+		if m.Status == instances.MigrationDone && !slices.Contains(op.Lost, op.SourceID) && !op.Args.KeepDisks {
 			m.Status = instances.MigrationCompleted
 		}
 	case instances.OpFailed:

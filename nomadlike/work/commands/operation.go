@@ -67,6 +67,12 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	if err := checkBackupWork(tx, ins, &r.Operation); err != nil {
 		return "", err
 	}
+	if t.FromDown && confirmsFirst(tx, ins) {
+		return confirmForEvacuation(tx, ins, r)
+	}
+	if t.FromDown {
+		ins = withoutPause(tx, ins)
+	}
 	if err := cmp.Or(checkReady(tx, ins, t), keepEncrypted(tx, ins, t, r)); err != nil {
 		return "", err
 	}
@@ -134,6 +140,7 @@ func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, o
 	}
 	if t.FromDown {
 		op.Args.StayOff = op.Args.StayOff || ins.Incomplete != nil || op.Args.Restore != nil
+		op.Args.KeepDisks = keepsDisks(tx, ins)
 		if id := volumes.UnreachableDisk(tx, ins.ID); id != "" {
 			return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: no host that is up has the "+
 				"data of its volume %s. Start the host of that volume again.", ins.ID, id)
@@ -321,8 +328,8 @@ func hostIsLost(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	}
 }
 
-// beginDelete starts a deletion, or does it at once when no living host holds the guest. A delete
-// of what is being deleted is that deletion.
+// beginDelete starts a deletion, or does it at once when no living host holds the guest, or when the
+// guest is kept. A delete of what is being deleted is that deletion.
 func beginDelete(tx *state.Txn, ins *instances.Instance,
 	r *instances.OperationCreateRequest) (structs.OperationID, error) {
 	if running := instances.GetOperation(tx, ins.OperationID); running != nil && !running.Status.Final() &&
@@ -331,7 +338,12 @@ func beginDelete(tx *state.Txn, ins *instances.Instance,
 	}
 	supersede(tx, ins, "superseded by delete "+string(r.Operation.ID), r.Now)
 	r.Operation.Args.PriorVM, r.Operation.SourceID = ins.VM, otherHost(tx, ins)
-	if ins.HostID != "" && instances.GetHost(tx, ins.HostID) != nil {
+	ins = ins.Copy()
+	keepers, err := keepRepaired(tx, ins, r.Now)
+	if err != nil {
+		return "", err
+	}
+	if len(keepers) == 0 && ins.HostID != "" && instances.GetHost(tx, ins.HostID) != nil {
 		return begin(tx, ins, r.Operation, r.Now)
 	}
 	op, err := operation.Begin(r.Operation, ins.HostID, ins.Generation, r.Now)
@@ -340,7 +352,7 @@ func beginDelete(tx *state.Txn, ins *instances.Instance,
 	}
 	op.Status, op.FinishedAt = instances.OpSucceeded, r.Now
 	instances.PutOperation(tx, &op)
-	deleteInstance(tx, ins, nil, r.Now)
+	deleteInstance(tx, ins, keepers, r.Now)
 	return op.ID, nil
 }
 
@@ -397,6 +409,7 @@ func applyDecision(tx *state.Txn, prior, op *instances.Operation, decision steps
 		detachDeletedPort(tx, ins.ID, now)
 	}
 	followLifecycle(tx, op, now)
+	evacuateConfirmed(tx, op, now)
 }
 
 func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operation, d steps.Decision,
@@ -408,6 +421,7 @@ func settle(tx *state.Txn, ins *instances.Instance, prior, op *instances.Operati
 	moved := op.MigrationID != "" || op.Status.Final() && ins.MigrationID != ""
 	trackMigration(tx, op, now)
 	if op.OwnerID != "" && prior.OwnerID == "" {
+		keepEvacuated(tx, ins, op, o, now)
 		own(tx, ins, op)
 	}
 	if op.Status == instances.OpFailed && operation.Of(op.Kind).Deletes {

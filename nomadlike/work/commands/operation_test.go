@@ -105,6 +105,10 @@ func TestEveryStepFailsInTurn(t *testing.T) {
 								require.NoError(t, err)
 								w.settle()
 							}
+							for _, o := range w.kept() {
+								commit(w, commands.KeptRemove, &commands.KeptRemoveRequest{ID: o.Kept.ID})
+								w.settle()
+							}
 							w.check()
 							require.Zero(t, instances.GetQuotaUsage(w.Store.Snapshot(), "p").Cores)
 							require.Empty(t, collect(instances.AllClaims(w.Store.Snapshot())))

@@ -52,6 +52,9 @@ var OrphanRemove = fsm.RegisterOnce(182, "orphan-remove",
 		if err != nil {
 			return fsm.None{}, err
 		}
+		if old.Kept != nil {
+			return fsm.None{}, removeKept(tx, old)
+		}
 		if ins := instances.GetInstance(tx, r.InstanceID); ins != nil && !ins.Deleted() && ins.HostID == r.HostID {
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "Instance %s is on this host. Adopt this guest "+
 				"or another one of the instance first.", ins.ID)
@@ -91,6 +94,9 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	}
 	if o.Remove {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "Orphan %s is being removed.", r.InstanceID)
+	}
+	if instances.GetHost(tx, r.HostID) == nil {
+		return fsm.None{}, structs.Errorf(structs.KindConflict, "The host of orphan %s was deleted.", r.InstanceID)
 	}
 	ins, err := adopter(tx, r)
 	if err != nil {

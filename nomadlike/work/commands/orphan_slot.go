@@ -21,6 +21,9 @@ import (
 // returnToSlot gives ins, the new instance of an orphan, to the slot that its guest had, and returns that slot
 // or nil. It deletes the restored instance of the slot if its host has neither guest nor disks of it.
 func returnToSlot(tx *state.Txn, ins *instances.Instance, o *instances.Orphan, now structs.Time) (*jobs.Slot, error) {
+	if o.Kept != nil { // its slot has gone on without it
+		return nil, nil
+	}
 	slot := jobs.SlotOfOrphan(tx, o)
 	was := cmp.Or(o.Guest.Origin, &instances.GuestOrigin{}).Slot
 	if slot == nil && was != nil && ins.Deleted() && ins.Name == was.Name {

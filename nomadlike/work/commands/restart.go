@@ -1,12 +1,15 @@
 package commands
 
 import (
+	"slices"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
 // NoRestart returns why the leader would not evacuate an instance from its lost host h by itself, or "". It leaves to
@@ -16,7 +19,7 @@ func NoRestart(r state.Reader, h *instances.Host, ins *instances.Instance) strin
 	switch {
 	case slot != nil && slot.Run > 0:
 		return "it belongs to a batch job, which repeats its attempt instead"
-	case ins.VM != instances.VMActive:
+	case ins.VM != instances.VMActive && (slot != nil || !movesAtRest(ins)):
 		return "it is not active"
 	case slot != nil || ins.StopOnPartition: // its owner has accepted the loss of local disks
 		return ""
@@ -31,6 +34,18 @@ func NoRestart(r state.Reader, h *instances.Host, ins *instances.Instance) strin
 		return "the operator has not set restart_after_fence"
 	}
 	return ""
+}
+
+// movesAtRest reports whether an instance that is not active can leave a lost host without losing anything.
+func movesAtRest(ins *instances.Instance) bool {
+	atRest := ins.VM == instances.VMStopped || ins.VM == instances.VMPaused || ins.VM == instances.VMResized
+	return atRest && !ins.HasDataOnHost() && ins.Incomplete == nil
+}
+
+// Evacuable reports whether the state of an instance allows its evacuation once its host is fenced.
+func Evacuable(ins *instances.Instance) bool {
+	return slices.Contains(operation.Of(instances.OpEvacuate).Allow.VM, ins.VM) || ins.VM == instances.VMPaused ||
+		movesAtRest(ins)
 }
 
 // PartitionRequest changes the partition policy of an instance. It is KindConflict while the instance has an operation.

@@ -37,7 +37,7 @@ func TestInstanceRestartsOnlyIfNothingIsLost(t *testing.T) {
 	}), "TPM")
 	require.Contains(t, why(func(ins *instances.Instance) {
 		onVolume(ins)
-		ins.VM = instances.VMStopped
+		ins.VM = instances.VMSuspended
 	}), "not active")
 }
 

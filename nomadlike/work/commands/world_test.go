@@ -37,6 +37,7 @@ type world struct {
 
 	sameHost bool // resizes may stay on their host
 	oldHosts bool // hosts do not fence themselves
+	inherits bool // an evacuated guest gets the data of its local disks
 	verify   bool // hosts that register know the step verify
 }
 
@@ -171,7 +172,8 @@ func (w *world) schedule() bool {
 		p := instances.Placement{EvaluationID: e.ID, InstanceID: e.InstanceID, OperationID: e.OperationID,
 			Explanation: &instances.Explanation{Hosts: len(w.hosts)}}
 		for h := range instances.Hosts(r) {
-			avoided := false
+			kept := instances.GetOrphan(r, e.InstanceID, h.ID)
+			avoided := kept != nil && kept.Kept != nil
 			for _, a := range op.AvoidHosts {
 				avoided = avoided || a == h.ID
 			}
@@ -245,6 +247,9 @@ func (w *world) act(h *modelHost, op *instances.Operation, step instances.StepNa
 	switch step {
 	case instances.StepSpawn, instances.StepImport:
 		h.guests[op.InstanceID] = op.Generation
+		if w.inherits {
+			o.Data = []byte(instances.DisksInherited)
+		}
 	case instances.StepDestroy:
 		delete(h.guests, op.InstanceID)
 	case instances.StepDiscard, instances.StepForget:
@@ -321,6 +326,9 @@ func (w *world) back(name string) {
 				CleanedUp: true})
 		}
 	}
+	for o := range instances.KeptOrphansOnHost(r, h.ID) {
+		syncs = append(syncs, instances.InstanceSync{InstanceID: o.Guest.InstanceID, Kept: !o.Remove, CleanedUp: o.Remove})
+	}
 	_, err := commands.InstanceSync.Propose(context.Background(), w, &instances.InstanceSyncRequest{
 		HostID: h.ID, Epoch: h.Epoch, Syncs: syncs, Now: w.now})
 	require.NoError(w.t, err)
@@ -340,7 +348,7 @@ func belongs(r state.Reader, ins *instances.Instance, h structs.HostID) bool {
 	claimed := slices.ContainsFunc(slices.Collect(instances.Claims(r, ins.ID)), func(c *instances.Claim) bool {
 		return c.HostID == h
 	})
-	if o := instances.GetOrphan(r, ins.ID, h); o != nil && o.LeftByMove {
+	if o := instances.GetOrphan(r, ins.ID, h); o != nil && (o.LeftByMove || o.Kept != nil) {
 		return !o.Remove
 	}
 	return !ins.Deleted() && (ins.HostID == h || claimed)
@@ -387,6 +395,9 @@ func (w *world) check() {
 	for c := range instances.AllClaims(r) {
 		used[c.HostID] = used[c.HostID].Add(c.Resources)
 		claims[c.InstanceID] = append(claims[c.InstanceID], c.HostID)
+	}
+	for o := range instances.KeptOrphans(r) {
+		used[o.HostID] = used[o.HostID].Add(o.Used)
 	}
 	for h := range instances.Hosts(r) {
 		u := instances.GetHostUsage(r, h.ID)

@@ -13,6 +13,10 @@ var (
 	// If the source does not answer, the additional step ends with the source's lease.
 	fencedEvacuation = withStep(instances.OpEvacuate, 1, Step{Name: instances.StepFence, On: OnSource, LostOK: true,
 		Deadline: 5 * time.Minute, Retries: 2, Backoff: time.Second, Task: instances.TaskRebuilding})
+	// The old guest of these two stays as a kept orphan.
+	keepingEvacuation       = withoutLastStep(tables[instances.OpEvacuate])
+	keepingFencedEvacuation = withoutLastStep(fencedEvacuation)
+
 	verifiedConfirm = withStep(instances.OpConfirmResize, 0, Step{Name: instances.StepVerify, On: OnDest,
 		Deadline: 2 * time.Minute, Retries: 2, Backoff: time.Second, Migration: instances.MigrationConfirming})
 	verifiedRevert = withStep(instances.OpRevertResize, 0, Step{Name: instances.StepVerify, On: OnSource,
@@ -42,6 +46,9 @@ func withStep(k instances.OperationKind, index int, s Step) *Table {
 	return &t
 }
 
+// withoutLastStep returns a copy of a table that ends one step earlier.
+func withoutLastStep(t *Table) *Table { return withOnly(t.Kind, t.Steps[:len(t.Steps)-1]...) }
+
 // withOnly returns a copy of a kind's table with other steps.
 func withOnly(k instances.OperationKind, only ...Step) *Table {
 	t := *tables[k]
@@ -55,6 +62,10 @@ func withOnly(k instances.OperationKind, only ...Step) *Table {
 // tableOf returns the table that has the steps of op, or nil for an unknown kind.
 func tableOf(op *instances.Operation) *Table {
 	switch {
+	case op.Args.KeepDisks && op.Args.FenceSource && op.Kind == keepingFencedEvacuation.Kind:
+		return keepingFencedEvacuation
+	case op.Args.KeepDisks && op.Kind == keepingEvacuation.Kind:
+		return keepingEvacuation
 	case op.Args.FenceSource && op.Kind == fencedEvacuation.Kind:
 		return fencedEvacuation
 	case op.Args.Verify && op.Kind == verifiedConfirm.Kind:

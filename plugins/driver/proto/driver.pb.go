@@ -3831,6 +3831,7 @@ type InstanceStatus struct {
 	MachineType    string                 `protobuf:"bytes,10,opt,name=machine_type,json=machineType,proto3" json:"machine_type,omitempty"`
 	HypervisorName string                 `protobuf:"bytes,11,opt,name=hypervisor_name,json=hypervisorName,proto3" json:"hypervisor_name,omitempty"`
 	Damage         string                 `protobuf:"bytes,12,opt,name=damage,proto3" json:"damage,omitempty"`
+	Inherited      bool                   `protobuf:"varint,13,opt,name=inherited,proto3" json:"inherited,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3947,6 +3948,13 @@ func (x *InstanceStatus) GetDamage() string {
 		return x.Damage
 	}
 	return ""
+}
+
+func (x *InstanceStatus) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
 }
 
 type InstanceList struct {
@@ -7148,7 +7156,7 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03bus\x18\x03 \x01(\tR\x03bus\x12\x18\n" +
-	"\aaddress\x18\x04 \x01(\tR\aaddress\"\x98\x03\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\"\xb6\x03\n" +
 	"\x0eInstanceStatus\x12\x1f\n" +
 	"\vinstance_id\x18\x01 \x01(\tR\n" +
 	"instanceId\x12\x14\n" +
@@ -7167,7 +7175,8 @@ const file_proto_driver_proto_rawDesc = "" +
 	"\fmachine_type\x18\n" +
 	" \x01(\tR\vmachineType\x12'\n" +
 	"\x0fhypervisor_name\x18\v \x01(\tR\x0ehypervisorName\x12\x16\n" +
-	"\x06damage\x18\f \x01(\tR\x06damage\"P\n" +
+	"\x06damage\x18\f \x01(\tR\x06damage\x12\x1c\n" +
+	"\tinherited\x18\r \x01(\bR\tinherited\"P\n" +
 	"\fInstanceList\x12@\n" +
 	"\tinstances\x18\x01 \x03(\v2\".kilonova.driver.v1.InstanceStatusR\tinstances\"h\n" +
 	"\x0eDestroyRequest\x121\n" +

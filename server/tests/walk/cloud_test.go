@@ -53,6 +53,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/signature/signaturetest"
 	"github.com/kilonova-cloud/kilonova/server/job"
+	"github.com/kilonova-cloud/kilonova/server/kept"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
 	"github.com/kilonova-cloud/kilonova/server/native"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -129,6 +130,7 @@ func newCloud(t *testing.T, overrides string) *cloud {
 		Identity: &apis.Identity{Tokens: auth, Options: identity.Options{
 			Passwords: ids.Passwords, TokenTTL: time.Hour, Endpoints: []identity.Endpoint{identity.Compute}}},
 		Native: native.Options{Auth: auth, Compute: computing, ReadJob: jobfile.ReadPlain, Backups: c.backups,
+			Kept:        kept.New(c.core, closedDisks{}, hclog.NewNullLogger()),
 			Jobs:        job.New(c.core, job.Options{Compute: computing, Network: nets, Tokens: auth}),
 			Problems:    problem.New(c.core, problem.Options{}),
 			Maintenance: maintenance.New(c.core, computing, maintenance.Settings{}),
@@ -233,6 +235,8 @@ func (c *cloud) run(section, side string) {
 			c.core.Hold = func(op *instances.Operation) bool { return op.Kind.OpensDisks() }
 		case "commit":
 			c.commitBackups()
+		case "keep":
+			c.keepDisks(side)
 		case "fence":
 			for h := range instances.Hosts(c.core.Stale()) {
 				require.NoError(c.t, c.core.FenceHost(c.t.Context(), h, structs.TimeOf(time.Now())))
@@ -251,6 +255,18 @@ func (c *cloud) run(section, side string) {
 			}
 		}
 	}
+}
+
+// keepDisks gives a side the records that an evacuation from a host leaves when that host is deleted.
+func (c *cloud) keepDisks(side string) {
+	vars := c.vars[side]
+	id, project := structs.InstanceID(vars["server"]), structs.ProjectID(vars["project"])
+	vars["kept"], vars["loss"] = "kept-"+vars["server"], vars["server"]+".1"
+	c.core.Write(func(tx *state.Txn) {
+		instances.PutOrphan(tx, &instances.Orphan{HostID: "gone", Guest: instances.Guest{InstanceID: id},
+			Kept: &instances.Kept{ID: vars["kept"], ProjectID: project}})
+		instances.PutDiskLoss(tx, &instances.DiskLoss{InstanceID: id, Index: 1, ProjectID: project})
+	})
 }
 
 // closedDisks plays hosts that accept every request of an import or export, and have no data.

@@ -7,6 +7,7 @@ const pages = {
   n: "Networks",
   d: "Volumes",
   b: "Backups",
+  e: "Kept disks",
   u: "Buckets",
   s: "Server groups",
   j: "Jobs",

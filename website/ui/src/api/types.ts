@@ -1094,6 +1094,8 @@ export interface Job {
   rollout?: RolloutMark;
   /** Warnings says which of its versions cannot be built, and why. Lists and stale reads have none. */
   warnings?: string[];
+  /** KeptDisks are those of its earlier instances. */
+  kept_disks?: KeptDisk[];
   /** Index is the log index of the answer, after which a blocking read waits for a change. */
   index?: number;
 }
@@ -1216,6 +1218,8 @@ export interface ScaleRequest {
 /** RevertRequest names the version to go back to; 0 is the newest stable one before the present one. */
 export interface RevertRequest {
   version?: number;
+  /** CheckIndex is that of the revert's JobPlan. With it, the revert fails with status 409 if the job has changed since. */
+  check_index?: string;
 }
 
 /** RestartRequest describes a restart of the slots of a service. */
@@ -1603,6 +1607,63 @@ export interface UnknownData {
   size_bytes: number;
 }
 
+/** KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a root volume. */
+export interface KeptDisk {
+  /** of a root volume, the id of the volume */
+  id: string;
+  /** local or volume */
+  kind: string;
+  project_id: string;
+  /** that had the disks; it may be deleted */
+  instance_id: string;
+  /** of that instance; in a job, of its slot */
+  name: string;
+  job?: string;
+  /** evacuation, repair, replacement or stop */
+  cause: string;
+  /** Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
+   * the state of a TPM. */
+  disks: string[];
+  /** of all disks; 0 for a root disk that was as large as its image */
+  size_gib: number;
+  /** Status is available, unreachable (until its host is back), restoring or deleting. */
+  status: string;
+  kept_at: Time;
+  /** Until is when the cluster deletes the disks. Without it they stay until a user deletes them. */
+  until?: Time;
+  /** of local disks; for administrators */
+  host?: string;
+}
+
+/** KeptDiskRestoreRequest describes the volume that gets a kept disk. A root volume takes only Name. */
+export interface KeptDiskRestoreRequest {
+  /** "" is the first of KeptDisk.Disks */
+  disk?: string;
+  /** "" is the name of the instance and of the disk */
+  name?: string;
+  /** "" is the default */
+  volume_type?: string;
+}
+
+/** KeptDiskRestore names the volume that gets a kept disk. It has the status creating until the disk is copied. */
+export interface KeptDiskRestore {
+  volume_id: string;
+}
+
+/** DiskLoss says that an instance, or the slot of a job, has continued on blank disks. */
+export interface DiskLoss {
+  id: string;
+  project_id: string;
+  /** that had the disks; it may be deleted */
+  instance_id: string;
+  /** of that instance; in a job, of its slot */
+  name: string;
+  job?: string;
+  /** evacuation or repair */
+  cause: string;
+  lost_at: Time;
+}
+
 /** JoinTokenRequest describes a new join token. */
 export interface JoinTokenRequest {
   /** client (the default) or server */
@@ -1713,6 +1774,8 @@ export interface Orphan {
   job?: string;
   slot?: string;
   version?: number;
+  /** Kept is set for a guest that the cluster has replaced, and keeps for its owner: see KeptDisk. */
+  kept?: boolean;
 }
 
 /** Adoption describes the instance for an orphan that the cluster has none for. An existing instance

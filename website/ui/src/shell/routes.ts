@@ -29,6 +29,7 @@ const all: Route[] = [
   { name: "volumes", title: "Volumes", key: "d", service: "volume", load: () => import("../pages/volumes") },
   { name: "buckets", title: "Buckets", key: "u", service: "objects", load: () => import("../pages/buckets") },
   { name: "backups", title: "Backups", key: "b", load: () => import("../pages/backups") },
+  { name: "kept-disks", title: "Kept disks", key: "e", load: () => import("../pages/kept_disks") },
   { name: "jobs", title: "Jobs", key: "j", load: () => import("../pages/jobs") },
   { name: "server-groups", title: "Server groups", key: "s", load: () => import("../pages/server_groups") },
   { name: "keys", title: "Keys", key: "k", load: () => import("../pages/keys") },

@@ -62,6 +62,8 @@ function pageOf({ kind, subject, project_id }: CloudProblem): string | undefined
       return foreign ? undefined : href("buckets", subject);
     case "backup":
       return (/overdue|skipped|policy/.test(kind) ? href("backups", "policies") : href("backups")) + everywhere;
+    case "disks":
+      return href("kept-disks") + everywhere;
     case "balancer":
       return foreign ? undefined : href("networks", "load-balancers");
   }

@@ -1,0 +1,236 @@
+package commands
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/kilonova-cloud/kilonova/internal/oldfault"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// This file has one rule: when the cluster gives an instance or a slot blank disks, it keeps the old guest as a kept
+// orphan, and records the loss for the owner. That happens in an evacuation, and when a job repairs a slot.
+
+func init() { settings.OnFormat(fsm.FormatKeeping, keepEarlierEvacuations) }
+
+// keepEarlierEvacuations keeps the guests on hosts that have not returned since an evacuation under an older format.
+func keepEarlierEvacuations(tx *state.Txn) {
+	for _, m := range slices.Collect(instances.Migrations(tx)) {
+		ins := instances.GetInstance(tx, m.InstanceID)
+		waits := m.Type == instances.MigrationEvacuation && m.Status == instances.MigrationDone
+		if waits && ins != nil && !ins.Deleted() && ins.HasDataOnHost() &&
+			instances.GetClaim(tx, ins.ID, m.SourceID) == nil && instances.GetOrphan(tx, ins.ID, m.SourceID) == nil {
+			keepGuest(tx, ins, m.SourceID, 0, instances.CauseEvacuation, m.UpdatedAt)
+		}
+	}
+}
+
+// keepsDisks reports whether an evacuation of the instance must keep its old guest.
+func keepsDisks(r state.Reader, ins *instances.Instance) bool {
+	return ins.HasDataOnHost() && settings.Reached(r, fsm.FormatKeeping) &&
+		!oldfault.On(oldfault.EvacuationErases)
+}
+
+// keepEvacuated keeps the old guest of an instance whose evacuation has just created the new one.
+func keepEvacuated(tx *state.Txn, ins *instances.Instance, op *instances.Operation, o instances.Outcome,
+	now structs.Time) {
+	if !op.Args.KeepDisks {
+		return
+	}
+	if string(o.Data) == instances.DisksInherited && !ins.Flavor.HardwareInput(ins.ImageProps).HasTPM() {
+		return // the new guest has all the data
+	}
+	var generation uint64
+	if c := instances.GetClaim(tx, ins.ID, op.SourceID); c != nil {
+		generation = c.Generation
+	}
+	keepGuest(tx, ins, op.SourceID, generation, instances.CauseEvacuation, now)
+	keepOrphansOfMoves(tx, ins, instances.CauseEvacuation, now)
+	recordLoss(tx, ins, instances.CauseEvacuation, now)
+}
+
+// keepOrphansOfMoves keeps the guests that failed moves have left. A guest with blank disks is not their successor.
+func keepOrphansOfMoves(tx *state.Txn, ins *instances.Instance, cause instances.Cause, now structs.Time) {
+	for _, o := range slices.Collect(instances.OrphansOf(tx, ins.ID)) {
+		if o.LeftByMove && !o.Remove {
+			keepGuest(tx, ins, o.HostID, o.Guest.Generation, cause, now)
+		}
+	}
+}
+
+// keepGuest records the guest of an instance on a host as a kept orphan. The host stops it at the generation.
+func keepGuest(tx *state.Txn, ins *instances.Instance, host structs.HostID, generation uint64, cause instances.Cause,
+	now structs.Time) {
+	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d", ins.ID, host, tx.Index()))
+	kept := &instances.Kept{ID: id.String(), ProjectID: ins.ProjectID, Name: ins.Name, Cause: cause, At: now,
+		Generation: ins.Generation, Flavor: ins.Flavor, Ephemerals: ins.EphemeralDisks(), ImageProps: ins.ImageProps,
+		ImageSHA512: ins.ImageSHA512, Encrypted: ins.Encrypted()}
+	if slot := jobs.SlotOf(tx, ins.ID); slot != nil {
+		kept.Name, kept.Job = slot.Name(), slot.Job
+	}
+	// The owner cannot fetch the disks of a host that is down, so those have no time limit.
+	if cause == instances.CauseRepair && instances.GetHost(tx, host).Reachable() {
+		kept.Until = now.Add(instances.KeptFor)
+	}
+	o := &instances.Orphan{HostID: host, Kept: kept}
+	instances.DeleteOrphan(tx, ins.ID, host)
+	instances.PutOrphan(tx, o.WithGuest(tx, instances.Guest{InstanceID: ins.ID, Generation: generation}))
+	lookOver(tx, host)
+}
+
+// recordLoss tells the owner that an instance has lost its disks.
+func recordLoss(tx *state.Txn, ins *instances.Instance, cause instances.Cause, now structs.Time) {
+	loss := &instances.DiskLoss{InstanceID: ins.ID, Index: tx.Index(), ProjectID: ins.ProjectID, Name: ins.Name,
+		Cause: cause, At: now}
+	if slot := jobs.SlotOf(tx, ins.ID); slot != nil {
+		loss.Name, loss.Job = slot.Name(), slot.Job
+	}
+	instances.PutDiskLoss(tx, loss)
+}
+
+// keepRepaired is part of the deletion of an instance. If a job replaces the instance because it has failed, it records
+// the loss, keeps the guests that have local data, and returns their hosts. These must yet stop the guests.
+func keepRepaired(tx *state.Txn, ins *instances.Instance, now structs.Time) (hosts []structs.HostID, err error) {
+	slot := jobs.SlotOf(tx, ins.ID)
+	if slot == nil || !slot.InRepair(tx) || ins.LaunchedAt.IsZero() {
+		return nil, nil
+	}
+	if ins.HasDataOnHost() && instances.GetHost(tx, ins.HostID) != nil {
+		hosts = append(hosts, ins.HostID)
+		if other := otherHost(tx, ins); other != "" { // of a resize
+			hosts = append(hosts, other)
+		}
+		ins.RaiseGeneration(tx) // the host refuses a start that is still on its way
+	}
+	for _, host := range hosts {
+		if h := instances.GetHost(tx, host); h.Reachable() && h.Format < fsm.FormatKeeping {
+			return nil, structs.Errorf(structs.KindNotSupported, "its host cannot keep its disks: have an "+
+				"administrator upgrade the host")
+		}
+		keepGuest(tx, ins, host, ins.Generation, instances.CauseRepair, now)
+	}
+	if len(hosts) > 0 {
+		keepOrphansOfMoves(tx, ins, instances.CauseRepair, now)
+	}
+	recordLoss(tx, ins, instances.CauseRepair, now)
+	thinOut(tx, slot)
+	return hosts, nil
+}
+
+// thinOut bounds what the repairs of a slot leave behind. The oldest disks have the data from before the trouble, and
+// the newest show its last form. The records between them are removed.
+func thinOut(tx *state.Txn, slot *jobs.Slot) {
+	var ids []structs.InstanceID // oldest first
+	var orphans []*instances.Orphan
+	for o := range instances.ProjectKeptOrphans(tx, slot.ProjectID) {
+		if o.Kept.Job == slot.Job && o.Kept.Name == slot.Name() && o.Kept.Until != 0 && !o.Remove {
+			ids, orphans = append(ids, o.Guest.InstanceID), append(orphans, o)
+		}
+	}
+	for _, o := range orphans {
+		between := o.Guest.InstanceID != ids[0] && o.Guest.InstanceID != slot.InstanceID
+		if between && !volumes.ReadsKept(tx, o.Kept.ID) {
+			removeOrphan(tx, o)
+		}
+	}
+	losses := slices.Collect(state.Where(instances.ProjectDiskLosses(tx, slot.ProjectID),
+		func(l *instances.DiskLoss) bool {
+			return l.Job == slot.Job && l.Name == slot.Name() && l.Cause == instances.CauseRepair
+		}))
+	for i := 1; i < len(losses)-1; i++ {
+		instances.DeleteDiskLoss(tx, losses[i])
+	}
+}
+
+// ConfirmKept records that a host has stopped and disconnected a kept orphan.
+func ConfirmKept(tx *state.Txn, id structs.InstanceID, host structs.HostID, now structs.Time) {
+	old := instances.GetOrphan(tx, id, host)
+	if old == nil || old.Kept == nil {
+		return
+	}
+	o := *old
+	o.Kept = new(*old.Kept)
+	o.Kept.Off = true
+	if o.Guest.Power != instances.PowerNoState {
+		o.Guest.Power, o.Guest.Busy = instances.PowerShutdown, false
+	}
+	instances.PutOrphan(tx, &o)
+	if ins := instances.GetInstance(tx, id); ins != nil {
+		evacuationComplete(tx, ins, host, now)
+		noGuestRunsOn(tx, ins, host)
+	}
+	freeAddresses(tx)
+}
+
+// noGuestRunsOn is cleanedUp for either host of a deleted instance.
+func noGuestRunsOn(tx *state.Txn, ins *instances.Instance, host structs.HostID) {
+	switch host {
+	case ins.HostID:
+		cleanedUp(tx, ins)
+	case ins.AlsoOn:
+		next := ins.Copy()
+		next.AlsoOn = ""
+		instances.PutInstance(tx, next)
+	}
+}
+
+// KeptRemoveRequest names a kept orphan by its Kept.ID. It is KindNotFound if there is none, and KindConflict while a
+// volume is being created from it.
+type KeptRemoveRequest struct {
+	ID string `codec:"id"`
+	// Expired, unless 0, is the time at which the leader has found the orphan expired. A restore of the state
+	// takes its time limit away, and the request then has no effect.
+	Expired structs.Time `codec:"x,omitempty"`
+}
+
+// KeptRemove has the host of a kept orphan destroy it with its disks.
+var KeptRemove = fsm.RegisterOnce(1161, "kept-orphan-remove",
+	func(tx *state.Txn, r *KeptRemoveRequest) (fsm.None, error) {
+		o := instances.GetKeptOrphan(tx, r.ID)
+		switch {
+		case o == nil:
+			return fsm.None{}, structs.Errorf(structs.KindNotFound, "there are no kept disks %.80q", r.ID)
+		case r.Expired != 0 && (o.Kept.Until == 0 || o.Kept.Until > r.Expired):
+			return fsm.None{}, nil
+		}
+		return fsm.None{}, removeKept(tx, o)
+	}).Since(fsm.FormatKeeping)
+
+func removeKept(tx *state.Txn, o *instances.Orphan) error {
+	switch {
+	case volumes.ReadsKept(tx, o.Kept.ID):
+		return structs.Errorf(structs.KindConflict, "cannot delete the kept disks of %s, because a volume is being "+
+			"created from them: wait until the volume is available", o.Kept.Name)
+	case instances.GetHost(tx, o.HostID) == nil:
+		instances.DeleteOrphan(tx, o.Guest.InstanceID, o.HostID)
+	default:
+		removeOrphan(tx, o)
+	}
+	return nil
+}
+
+// LossAcknowledgeRequest names the losses of an instance up to the one with the log index Index. A later loss stays,
+// because the owner has not seen it.
+type LossAcknowledgeRequest struct {
+	InstanceID structs.InstanceID `codec:"i"`
+	Index      uint64             `codec:"x"`
+}
+
+// LossAcknowledge removes records of losses.
+var LossAcknowledge = fsm.Register(1162, "disk-loss-acknowledge",
+	func(tx *state.Txn, r *LossAcknowledgeRequest) (fsm.None, error) {
+		for _, loss := range slices.Collect(instances.DiskLossesOf(tx, r.InstanceID)) {
+			if loss.Index <= r.Index {
+				instances.DeleteDiskLoss(tx, loss)
+			}
+		}
+		return fsm.None{}, nil
+	}).Since(fsm.FormatKeeping)

@@ -1,0 +1,24 @@
+package problem
+
+import (
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+)
+
+// ofDiskLosses has one problem for each instance or slot, however often it has lost its disks.
+func ofDiskLosses(rd state.Reader, _ structs.Time) (all []problem) {
+	for l := range instances.DiskLosses(rd) {
+		p := problem{key: key{disksLost, l.ProjectID, string(l.InstanceID)}, since: l.At,
+			what: "Instance " + l.Name + " has lost its disks in an evacuation",
+			next: command("disk-loss list"), nextOutside: command("disk-loss list -all-projects")}
+		if l.Job != "" {
+			p.subject = l.Name
+		}
+		if l.Cause == instances.CauseRepair {
+			p.what = "Slot " + l.Name + " of job " + l.Job + " has lost its disks in a repair"
+		}
+		all = append(all, p)
+	}
+	return all
+}

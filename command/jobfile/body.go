@@ -25,7 +25,8 @@ const sensitive = "sensitive"
 type evaluated struct {
 	hcl.Body
 	scope  *hcl.EvalContext
-	hidden map[string]bool // gets the hashes of sensitive texts
+	hidden secrets // gets the sensitive texts
+	meter  *meter
 }
 
 // Content implements hcl.Body.
@@ -34,7 +35,8 @@ func (b evaluated) Content(schema *hcl.BodySchema) (*hcl.BodyContent, hcl.Diagno
 	for name, a := range content.Attributes {
 		value, problems := a.Expr.Value(b.scope)
 		diags = append(diags, problems...)
-		b.hide(value, false)
+		b.meter.charge(value, a.Expr.Range())
+		b.hidden.note(value, false)
 		value, _ = value.UnmarkDeep()
 		switch {
 		case problems.HasErrors():
@@ -54,35 +56,45 @@ func (b evaluated) Content(schema *hcl.BodySchema) (*hcl.BodyContent, hcl.Diagno
 				diags = diags.Append(mistake(block.DefRange, "for_each cannot be sensitive"))
 			}
 		}
+		b.meter.chargeBlock(block)
 		content.Blocks[i] = new(*block)
-		content.Blocks[i].Body = evaluated{block.Body, b.scope, b.hidden}
+		content.Blocks[i].Body = evaluated{block.Body, b.scope, b.hidden, b.meter}
 	}
 	return content, diags
 }
 
-// hide notes the sensitive texts in a value. marked says that it is a part of a sensitive one.
-func (b evaluated) hide(value cty.Value, marked bool) {
+// secrets is a set of sensitive texts.
+type secrets map[string]bool
+
+// note adds the sensitive texts in a value. marked says that it is a part of a sensitive one.
+func (s secrets) note(value cty.Value, marked bool) {
 	value, marks := value.Unmark()
 	marked = marked || len(marks) > 0
 	switch {
 	case !value.IsKnown() || value.IsNull():
 	case value.CanIterateElements():
 		for _, element := range value.AsValueSlice() {
-			b.hide(element, marked)
+			s.note(element, marked)
 		}
 	case marked:
 		if text, err := convert.Convert(value, cty.String); err == nil {
-			b.hidden[job.SensitiveHash(text.AsString())] = true
+			s[text.AsString()] = true
 		}
 	}
 }
 
 // decodeJob evaluates the body of a job. The spec gets a source if it has sensitive values.
-func decodeJob(body hcl.Body, scope *hcl.EvalContext, spec *api.JobSpec) hcl.Diagnostics {
-	hidden := map[string]bool{}
-	diags := gohcl.DecodeBody(evaluated{body, scope, hidden}, scope, spec)
-	if len(hidden) > 0 {
-		spec.Source = &api.JobSource{Sensitive: slices.Sorted(maps.Keys(hidden))}
+func decodeJob(body hcl.Body, scope *hcl.EvalContext, spec *api.JobSpec, in Input) hcl.Diagnostics {
+	hidden := secrets{}
+	diags := gohcl.DecodeBody(evaluated{body, scope, hidden, in.meter}, scope, spec)
+	maps.Copy(in.secrets, hidden)
+	var hashes []string
+	for text := range hidden {
+		hashes = append(hashes, job.SensitiveHash(text))
+	}
+	if hashes != nil {
+		slices.Sort(hashes)
+		spec.Source = &api.JobSource{Sensitive: hashes}
 	}
 	return diags
 }

@@ -29,15 +29,14 @@ var pure = map[string]function.Function{
 	"coalesce": stdlib.CoalesceFunc, "coalescelist": stdlib.CoalesceListFunc, "compact": stdlib.CompactFunc,
 	"concat": stdlib.ConcatFunc, "contains": stdlib.ContainsFunc, "csvdecode": stdlib.CSVDecodeFunc,
 	"distinct": stdlib.DistinctFunc, "element": stdlib.ElementFunc, "flatten": stdlib.FlattenFunc,
-	"floor": stdlib.FloorFunc, "format": stdlib.FormatFunc, "formatdate": stdlib.FormatDateFunc,
-	"formatlist": stdlib.FormatListFunc, "indent": stdlib.IndentFunc, "join": stdlib.JoinFunc,
+	"floor": stdlib.FloorFunc, "formatdate": stdlib.FormatDateFunc,
 	"jsondecode": stdlib.JSONDecodeFunc, "jsonencode": stdlib.JSONEncodeFunc, "keys": stdlib.KeysFunc,
 	"length": stdlib.LengthFunc, "log": stdlib.LogFunc, "lookup": stdlib.LookupFunc, "lower": stdlib.LowerFunc,
 	"max": stdlib.MaxFunc, "merge": stdlib.MergeFunc, "min": stdlib.MinFunc, "parseint": stdlib.ParseIntFunc,
 	"pow": stdlib.PowFunc, "range": stdlib.RangeFunc, "regex": stdlib.RegexFunc, "regexall": stdlib.RegexAllFunc,
-	"regex_replace": stdlib.RegexReplaceFunc, "replace": stdlib.ReplaceFunc, "reverse": stdlib.ReverseListFunc,
-	"setintersection": stdlib.SetIntersectionFunc, "setproduct": stdlib.SetProductFunc,
-	"setsubtract": stdlib.SetSubtractFunc, "setunion": stdlib.SetUnionFunc, "signum": stdlib.SignumFunc,
+	"reverse":         stdlib.ReverseListFunc,
+	"setintersection": stdlib.SetIntersectionFunc,
+	"setsubtract":     stdlib.SetSubtractFunc, "setunion": stdlib.SetUnionFunc, "signum": stdlib.SignumFunc,
 	"slice": stdlib.SliceFunc, "sort": stdlib.SortFunc, "split": stdlib.SplitFunc, "strlen": stdlib.StrlenFunc,
 	"strrev": stdlib.ReverseFunc, "substr": stdlib.SubstrFunc, "timeadd": stdlib.TimeAddFunc,
 	"title": stdlib.TitleFunc, "trim": stdlib.TrimFunc, "trimprefix": stdlib.TrimPrefixFunc,
@@ -46,6 +45,14 @@ var pure = map[string]function.Function{
 	"base64encode": base64Encode, "base64decode": base64Decode, "sha256": sha256Sum, "cidrhost": cidrHost,
 	"yamlencode": ctyyaml.YAMLEncodeFunc, "yamldecode": ctyyaml.YAMLDecodeFunc,
 	"try": tryfunc.TryFunc, "can": tryfunc.CanFunc,
+
+	"format":        limited(stdlib.FormatFunc, formatSize),
+	"formatlist":    limited(stdlib.FormatListFunc, formatSize),
+	"indent":        limited(stdlib.IndentFunc, indentSize),
+	"join":          limited(stdlib.JoinFunc, joinSize),
+	"regex_replace": limited(stdlib.RegexReplaceFunc, regexReplaceSize),
+	"replace":       limited(stdlib.ReplaceFunc, replaceSize),
+	"setproduct":    limited(stdlib.SetProductFunc, productSize),
 }
 
 var (
@@ -82,7 +89,7 @@ var cidrHost = function.New(&function.Spec{Type: function.StaticReturnType(cty.S
 	}})
 
 // functions returns the functions of a job file in a directory.
-func functions(dir string) map[string]function.Function {
+func functions(dir string, m *meter) map[string]function.Function {
 	read := func(path cty.Value) ([]byte, error) {
 		if filepath.IsAbs(path.AsString()) {
 			return readFile(path.AsString())
@@ -104,19 +111,24 @@ func functions(dir string) map[string]function.Function {
 			if err != nil {
 				return cty.NilVal, err
 			}
-			return render(args[0].AsString(), content, args[1], inTemplates)
+			return m.render(args[0].AsString(), content, args[1], inTemplates)
 		}})
 	return all
 }
 
-func render(name string, text []byte, variables cty.Value, known map[string]function.Function) (cty.Value, error) {
+func (m *meter) render(name string, text []byte, variables cty.Value,
+	known map[string]function.Function) (cty.Value, error) {
 	if t := variables.Type(); !t.IsMapType() && !t.IsObjectType() {
 		return cty.NilVal, errors.New("the variables are not a map")
+	}
+	if diags := checkNesting(hclsyntax.LexTemplate(text, name, hcl.InitialPos)); diags.HasErrors() {
+		return cty.NilVal, diags
 	}
 	template, diags := hclsyntax.ParseTemplate(text, name, hcl.InitialPos)
 	if diags.HasErrors() {
 		return cty.NilVal, diags
 	}
+	m.watch(template)
 	value, diags := template.Value(&hcl.EvalContext{Variables: variables.AsValueMap(), Functions: known})
 	if diags.HasErrors() {
 		return cty.NilVal, diags

@@ -4,6 +4,7 @@ package jobfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,6 +40,8 @@ type Input struct {
 	Getenv   func(string) (string, bool)
 	plain    bool           // see ReadPlain
 	region   hcl.Attributes // the vars of a block region, which override all other values
+	meter    *meter
+	secrets  secrets
 }
 
 // File is a job that was read.
@@ -49,6 +52,7 @@ type File struct {
 	name        string
 	block       *hcl.Block // nil for the JSON of the API
 	multiregion *hcl.Block
+	secrets     secrets // which its messages must not show
 }
 
 var fileSchema = &hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "job", LabelNames: []string{"name"}},
@@ -57,7 +61,8 @@ var fileSchema = &hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "job", L
 // Read reads a job: HCL, HCL's JSON syntax, or the JSON of the API. If it cannot evaluate the job, the
 // error has all mistakes that it can find, one on each line.
 func Read(in Input) (*File, error) {
-	f := &File{name: in.Path}
+	f := &File{name: in.Path, secrets: secrets{}}
+	in.meter, in.secrets = &meter{}, f.secrets
 	var text []byte
 	var err error
 	if in.Path == "-" {
@@ -75,8 +80,14 @@ func Read(in Input) (*File, error) {
 		}
 		return f, f.decodeRequest(text)
 	}
-	if diags := f.decode(text, in); diags.HasErrors() {
-		return nil, f.report(diags)
+	var mistakes error
+	exceeded := in.meter.run(func() {
+		if diags := f.decode(text, in); diags.HasErrors() {
+			mistakes = f.report(diags)
+		}
+	})
+	if err := cmp.Or(f.join(exceeded), mistakes); err != nil {
+		return nil, err
 	}
 	return f, nil
 }
@@ -122,7 +133,7 @@ func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
 			return diags
 		}
 	}
-	top, diags := parse(f.name, text)
+	top, diags := in.meter.parse(f.name, text)
 	if diags.HasErrors() {
 		return diags
 	}
@@ -142,7 +153,7 @@ func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
 	if !in.plain {
 		f.block.Body = dynblock.Expand(f.block.Body, scope)
 	}
-	diags = slices.Concat(diags, ofScope, decodeJob(f.block.Body, scope, &f.Spec))
+	diags = slices.Concat(diags, ofScope, decodeJob(f.block.Body, scope, &f.Spec, in))
 	if !diags.HasErrors() {
 		addText(&f.Spec, text, content.Blocks.OfType("variable"), scope)
 	}
@@ -151,19 +162,37 @@ func (f *File) decode(text []byte, in Input) hcl.Diagnostics {
 
 // newScope evaluates the variables and locals of a file.
 func newScope(content *hcl.BodyContent, in Input) (*hcl.EvalContext, hcl.Diagnostics) {
-	scope := &hcl.EvalContext{Functions: functions(filepath.Dir(in.Path))}
+	scope := &hcl.EvalContext{Functions: functions(filepath.Dir(in.Path), in.meter)}
 	diags := setVariables(scope, content.Blocks.OfType("variable"), in)
-	return scope, append(diags, setLocals(scope, content.Blocks.OfType("locals"))...)
+	return scope, append(diags, setLocals(scope, content.Blocks.OfType("locals"), in.meter)...)
 }
 
 // parse parses HCL, or its JSON syntax if the text is an object.
-func parse(name string, text []byte) (hcl.Body, hcl.Diagnostics) {
+func (m *meter) parse(name string, text []byte) (hcl.Body, hcl.Diagnostics) {
+	if diags := checkNesting(hclsyntax.LexConfig(text, name, hcl.InitialPos)); diags.HasErrors() {
+		return nil, diags
+	}
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
 		file, diags := hcljson.Parse(text, name)
 		return file.Body, diags
 	}
 	file, diags := hclsyntax.ParseConfig(text, name, hcl.InitialPos)
+	if body, ok := file.Body.(*hclsyntax.Body); ok && !diags.HasErrors() {
+		m.watch(body)
+	}
 	return file.Body, diags
+}
+
+// parseExpression parses the value of a variable.
+func (m *meter) parseExpression(name string, text []byte) (hcl.Expression, hcl.Diagnostics) {
+	if diags := checkNesting(hclsyntax.LexExpression(text, name, hcl.InitialPos)); diags.HasErrors() {
+		return nil, diags
+	}
+	expr, diags := hclsyntax.ParseExpression(text, name, hcl.InitialPos)
+	if !diags.HasErrors() {
+		m.watch(expr)
+	}
+	return expr, diags
 }
 
 func readFile(path string) ([]byte, error) {

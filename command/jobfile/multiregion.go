@@ -41,7 +41,7 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 	}
 	// A variable may get its value from the regions alone, so the mistakes of this scope matter only to the block.
 	common, ofScope := newScope(file, in)
-	block, vars, diags := f.decodeMultiregion(common)
+	block, vars, diags := f.decodeMultiregion(common, in.meter)
 	if diags.HasErrors() {
 		if slices.ContainsFunc(diags, followsFromVariable) {
 			return append(diags, ofScope...)
@@ -54,7 +54,7 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 		in.region = vars[i]
 		spec := api.JobSpec{Name: f.Spec.Name}
 		scope, problems := newScope(file, in)
-		for _, d := range append(problems, decodeJob(dynblock.Expand(job, scope), scope, &spec)...) {
+		for _, d := range append(problems, decodeJob(dynblock.Expand(job, scope), scope, &spec, in)...) {
 			if text := d.Error(); !seen[text] { // most mistakes are the same in each region
 				seen[text], d.Detail = true, fmt.Sprintf("region %q: %s", r.Name, d.Detail)
 				diags = append(diags, d)
@@ -66,10 +66,10 @@ func (f *File) decodeRegions(file *hcl.BodyContent, blocks hcl.Blocks, job hcl.B
 }
 
 // decodeMultiregion returns the block multiregion, and the vars of each of its regions.
-func (f *File) decodeMultiregion(scope *hcl.EvalContext) (block multiregionBlock, vars []hcl.Attributes,
+func (f *File) decodeMultiregion(scope *hcl.EvalContext, m *meter) (block multiregionBlock, vars []hcl.Attributes,
 	diags hcl.Diagnostics) {
-	hidden := map[string]bool{}
-	diags = gohcl.DecodeBody(evaluated{f.multiregion.Body, scope, hidden}, scope, &block)
+	hidden := secrets{}
+	diags = gohcl.DecodeBody(evaluated{f.multiregion.Body, scope, hidden, m}, scope, &block)
 	if len(hidden) > 0 { // the value would lose its mark
 		return block, nil, diags.Append(mistake(f.multiregion.DefRange, "this block cannot use a sensitive variable"))
 	}
@@ -87,7 +87,7 @@ func (f *File) decodeMultiregion(scope *hcl.EvalContext) (block multiregionBlock
 // ignoredVariables refuses the values of -var and -var-file that all regions replace, unless the block multiregion
 // depends on them: it then cannot be evaluated while they are unknown.
 func (f *File) ignoredVariables(file *hcl.BodyContent, vars []hcl.Attributes, in Input) (diags hcl.Diagnostics) {
-	inFiles, _ := readVarFiles(in.VarFiles) // newScope reports the mistakes
+	inFiles, _ := readVarFiles(in) // newScope reports the mistakes
 	for _, name := range slices.Sorted(maps.Keys(vars[0])) {
 		if _, isFlag := in.Vars[name]; !isFlag && inFiles[name] == nil ||
 			slices.ContainsFunc(vars, func(own hcl.Attributes) bool { return own[name] == nil }) {
@@ -96,7 +96,7 @@ func (f *File) ignoredVariables(file *hcl.BodyContent, vars []hcl.Attributes, in
 		at := vars[0][name].NameRange
 		in.region = hcl.Attributes{name: {Name: name, Expr: hcl.StaticExpr(cty.DynamicVal, at)}}
 		scope, _ := newScope(file, in)
-		if _, _, problems := f.decodeMultiregion(scope); !problems.HasErrors() {
+		if _, _, problems := f.decodeMultiregion(scope, in.meter); !problems.HasErrors() {
 			diags = append(diags, mistake(at, "the vars of every region set %q, so -var and -var-file cannot", name))
 		}
 	}

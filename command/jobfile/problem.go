@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strconv"
@@ -27,14 +28,14 @@ func (f *File) Explain(problems []api.Problem) error {
 	for _, p := range problems {
 		diags = append(diags, mistake(f.locate(p.Path), "%s", p.Message))
 	}
-	return join(diags)
+	return f.join(diags)
 }
 
 // report returns the mistakes of the evaluation, and those of the values that it has reached.
 func (f *File) report(diags hcl.Diagnostics) error {
 	all := slices.DeleteFunc(slices.Clone(diags), followsFromVariable)
 	if f.block == nil {
-		return join(diags)
+		return f.join(diags)
 	}
 	var problems job.Problems
 	if f.multiregion == nil { // the regions may not have been evaluated
@@ -48,9 +49,9 @@ func (f *File) report(diags hcl.Diagnostics) error {
 		}
 	}
 	if len(all) == 0 {
-		return join(diags)
+		return f.join(diags)
 	}
-	return join(all)
+	return f.join(all)
 }
 
 // followsFromVariable selects the unknown values. Their mistake is in a variable, and is reported there.
@@ -58,7 +59,7 @@ func followsFromVariable(d *hcl.Diagnostic) bool {
 	return strings.HasSuffix(d.Detail, "value must be known")
 }
 
-func join(diags hcl.Diagnostics) error {
+func (f *File) join(diags hcl.Diagnostics) error {
 	place := func(d *hcl.Diagnostic) hcl.Range { return *cmp.Or(d.Subject, &hcl.Range{}) }
 	slices.SortStableFunc(diags, func(a, b *hcl.Diagnostic) int {
 		return cmp.Or(cmp.Compare(place(a).Filename, place(b).Filename), place(a).Start.Byte-place(b).Start.Byte)
@@ -71,7 +72,8 @@ func join(diags hcl.Diagnostics) error {
 			where = fmt.Sprintf("%s:%d,%d", at.Filename, at.Start.Line, at.Start.Column)
 		}
 		d.Detail += hint(d)
-		lines = append(lines, fmt.Errorf("%s: %s", where, strings.Join(strings.Fields(cmp.Or(d.Detail, d.Summary)), " ")))
+		text := job.Hide(cmp.Or(d.Detail, d.Summary), slices.Sorted(maps.Keys(f.secrets)))
+		lines = append(lines, fmt.Errorf("%s: %s", where, strings.Join(strings.Fields(text), " ")))
 	}
 	return errors.Join(lines...)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/ext/typeexpr"
 	"github.com/hashicorp/hcl/v2/gohcl"
-	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 )
@@ -19,7 +18,7 @@ var variableSchema = &hcl.BodySchema{Attributes: []hcl.AttributeSchema{{Name: "t
 
 // setVariables sets var in a scope. A variable with a mistake gets an unknown value.
 func setVariables(scope *hcl.EvalContext, blocks hcl.Blocks, in Input) hcl.Diagnostics {
-	given, diags := readVarFiles(in.VarFiles)
+	given, diags := readVarFiles(in)
 	maps.Copy(given, in.region)
 	values := map[string]cty.Value{}
 	for _, block := range blocks {
@@ -30,6 +29,7 @@ func setVariables(scope *hcl.EvalContext, blocks hcl.Blocks, in Input) hcl.Diagn
 		value, problems := valueOf(scope, block, given[name], in)
 		if !problems.HasErrors() {
 			value, problems = validate(scope, block, value)
+			in.secrets.note(value, false)
 		}
 		if problems.HasErrors() {
 			value = cty.DynamicVal
@@ -51,15 +51,15 @@ func setVariables(scope *hcl.EvalContext, blocks hcl.Blocks, in Input) hcl.Diagn
 }
 
 // readVarFiles returns the last value that the files give to each variable.
-func readVarFiles(paths []string) (given hcl.Attributes, diags hcl.Diagnostics) {
+func readVarFiles(in Input) (given hcl.Attributes, diags hcl.Diagnostics) {
 	given = hcl.Attributes{}
-	for _, path := range paths {
+	for _, path := range in.VarFiles {
 		text, err := readFile(path)
 		if err != nil {
 			diags = append(diags, mistake(hcl.Range{Filename: "-var-file"}, "%v", err))
 			continue
 		}
-		body, problems := parse(path, text)
+		body, problems := in.meter.parse(path, text)
 		if !problems.HasErrors() {
 			var attributes hcl.Attributes
 			attributes, problems = body.JustAttributes()
@@ -97,7 +97,7 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 	case (isFlag || inEnv) && (t.IsPrimitiveType() || t == cty.DynamicPseudoType):
 		expr = hcl.StaticExpr(cty.StringVal(text), block.DefRange) // text stays text, whatever it contains
 	case isFlag || inEnv:
-		if expr, diags = hclsyntax.ParseExpression([]byte(text), "variable "+name, hcl.InitialPos); diags.HasErrors() {
+		if expr, diags = in.meter.parseExpression("variable "+name, []byte(text)); diags.HasErrors() {
 			return cty.NilVal, diags
 		}
 	case inFile != nil:
@@ -109,6 +109,7 @@ func valueOf(scope *hcl.EvalContext, block *hcl.Block, inFile *hcl.Attribute, in
 			"variable %q has no value (want -var %[1]s=VALUE, or a default)", name)}
 	}
 	value, diags := expr.Value(scope)
+	in.meter.charge(value, expr.Range())
 	value, err := convert.Convert(value, t)
 	if err != nil && !diags.HasErrors() {
 		diags = append(diags, mistake(expr.Range(), "invalid value of variable %q: %v", name, err))
@@ -177,7 +178,7 @@ func validate(scope *hcl.EvalContext, block *hcl.Block, value cty.Value) (cty.Va
 }
 
 // setLocals sets local in a scope. Locals may refer to each other in any order.
-func setLocals(scope *hcl.EvalContext, blocks hcl.Blocks) (diags hcl.Diagnostics) {
+func setLocals(scope *hcl.EvalContext, blocks hcl.Blocks, m *meter) (diags hcl.Diagnostics) {
 	open := hcl.Attributes{}
 	for _, block := range blocks {
 		attributes, problems := block.Body.JustAttributes()
@@ -202,6 +203,7 @@ func setLocals(scope *hcl.EvalContext, blocks hcl.Blocks) (diags hcl.Diagnostics
 			}
 			scope.Variables["local"] = cty.ObjectVal(values)
 			value, problems := a.Expr.Value(scope)
+			m.charge(value, a.Expr.Range())
 			values[name], diags = value, append(diags, problems...)
 			delete(open, name)
 		}

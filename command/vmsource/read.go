@@ -27,6 +27,9 @@ import (
 // maxDescriptor limits the size of a descriptor in bytes.
 const maxDescriptor = 4 << 20
 
+// maxTags limits the tags of a descriptor in XML, each of which can take a kilobyte of memory.
+const maxTags = 50_000
+
 // Options say how far Read trusts the files.
 type Options struct {
 	// FollowBacking opens the backing files, data files and extents that disks name, except in an OVA or OVF.
@@ -196,6 +199,9 @@ func readText(r io.Reader) ([]byte, error) {
 
 // decodeXML decodes a result of readText. encoding/xml expands no entities of a DTD, so it opens no file.
 func decodeXML(text []byte, into any) error {
+	if bytes.Count(text, []byte("<")) > maxTags {
+		return fmt.Errorf("the descriptor has too many XML tags (want at most %d)", maxTags)
+	}
 	decoder := xml.NewDecoder(bytes.NewReader(bytes.TrimLeftFunc(text, unicode.IsSpace)))
 	decoder.CharsetReader = func(label string, r io.Reader) (io.Reader, error) {
 		switch strings.ToLower(label) {

@@ -78,6 +78,7 @@ func (s *Service) prepare(ctx context.Context, caller policy.Caller, rd state.Re
 		}
 	}
 	if len(problems) > 0 {
+		problems.hide(spec)
 		return nil, structs.Errorf(structs.KindInvalid, "%w", problems)
 	}
 	return sub, err

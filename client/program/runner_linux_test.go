@@ -313,6 +313,30 @@ func TestServiceFollowsItsVersions(t *testing.T) {
 	require.Contains(t, l.output(), "code 137")
 }
 
+func TestChangeEndsProcessesOutsideTheProcessGroup(t *testing.T) {
+	l := newLab(t, "wget")
+	mounts, err := os.ReadFile("/proc/mounts")
+	require.NoError(t, err)
+	mount := regexp.MustCompile(`(\S+) cgroup2 rw`).FindSubmatch(mounts)
+	if mount == nil || os.Getuid() != 0 {
+		t.Skip("needs root, and cgroups of version 2")
+	}
+	cgroup, err := os.MkdirTemp(string(mount[1]), "kilonova-test-")
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		l.kill("main", "command", "child")
+		require.Eventually(t, func() bool { return os.Remove(cgroup) == nil }, time.Minute, 20*time.Millisecond)
+	})
+	require.NoError(t, os.WriteFile(l.path("cgroup"), []byte(cgroup+"\n"), 0o600))
+
+	l.set(nil, `setsid sh -c 'trap "echo helper ends; exit" TERM; echo helper runs; sleep 600 & wait' & sleep 600`)
+	l.start()
+	l.await("the helper runs", func() bool { return strings.Contains(l.output(), "helper runs") })
+	l.set(nil, "echo second version; sleep 600")
+	l.await("the change", func() bool { return strings.Contains(l.output(), "second version") })
+	require.Regexp(t, `(?s)helper ends.*second version`, l.output())
+}
+
 // A guest with a full disk cannot write files. It must stay healthy if the job's files already have the right
 // content and mode, because the job replaces an unhealthy guest and so deletes its local disk.
 func TestRevertAndRebootOnAFullDisk(t *testing.T) {

@@ -111,12 +111,20 @@ with_env() { # USER COMMAND...: as_user with the job's environment, below the co
 	as_user "$user" $wrapper env "$@"
 }
 
+signal_child() { # SIGNAL: for all processes of the command; fails if there are none
+	# Its cgroup also has those that have left its process group.
+	members=$(get $run/cgroup && cat "$word/cgroup.procs" 2>/dev/null)
+	[ -n "$members" ] || { signal "$1" child; return; }
+	# shellcheck disable=SC2086 # it has several words
+	kill "-$1" $members 2>/dev/null || :
+}
+
 end_child() { # ends all processes of the command: by SIGTERM, and after 10 s by SIGKILL
-	! mkdir $run/ending 2>/dev/null || signal TERM child
+	! mkdir $run/ending 2>/dev/null || signal_child TERM
 	clock
 	deadline=$((now + 1000))
-	while signal 0 child && clock && [ "$now" -lt $deadline ]; do sleep 0.1; done
-	signal KILL child
+	while signal_child 0 && clock && [ "$now" -lt $deadline ]; do sleep 0.1; done
+	for _ in 1 2 3 4 5; do signal_child KILL && sleep 0.1 || break; done # a process may fork meanwhile
 }
 
 stop_command() {
@@ -343,6 +351,9 @@ role_install() { # at each boot: takes the token from the config drive, which th
 	cp $run/drive/kilonova/token $run/drive/kilonova/instance $run
 	umount $run/drive
 	[ -s $run/token ] || exit
+	cgroups=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
+	[ -n "$cgroups" ] || { mkdir $run/cgroups && mount -t cgroup2 none $run/cgroups 2>/dev/null && cgroups=$run/cgroups; }
+	[ -z "$cgroups" ] || echo "$cgroups/kilonova-command" >$run/cgroup
 	if [ -d /run/systemd/system ]; then
 		# Waiting for the unit would block cloud-init, and a unit that a target wants would make a cycle.
 		systemd-run -q --no-block --unit kilonova-runner -p After=cloud-final.service -p Restart=always \
@@ -413,6 +424,8 @@ role_command() { # runs the command once, and records its exit code
 }
 
 role_child() {
+	# Programs read their limits from the cgroup, whatever their user. Without one, the process group must do.
+	! get $run/cgroup || { (umask 022 && mkdir -p "$word") && echo $$ >"$word/cgroup.procs"; } 2>/dev/null
 	echo $$ >$run/child.pid
 	exec 2>&1
 	for file in "$program"/command/*; do

@@ -8,8 +8,12 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
+
+	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
+	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/subnets"
 )
 
 var routerResource = newResource(resource{word: "router", noun: "router", api: (*connection).networkAPI,
@@ -161,13 +165,60 @@ func disconnectNetwork(ctx context.Context, in *service, router, network record)
 func removeInterfaces(ctx context.Context, in *service, router record, query url.Values) (int, error) {
 	query["device_id"], query["device_owner"] = []string{router.text("id")}, []string{ownerRouter}
 	interfaces, err := portResource.list(ctx, &service{ServiceClient: in.ServiceClient}, query, true)
+	if err != nil {
+		return 0, err
+	}
+	if len(interfaces) > 1 {
+		if err := requireUnneeded(ctx, in, router.text("id"), interfaces); err != nil {
+			return 0, err
+		}
+	}
 	for _, port := range interfaces {
 		path := routerResource.at(router.text("id"), "remove_router_interface")
 		if err := in.call(ctx, http.MethodPut, path, object{"port_id": port.text("id")}, nil); err != nil {
 			return 0, err
 		}
 	}
-	return len(interfaces), err
+	return len(interfaces), nil
+}
+
+// requireUnneeded fails if the API would refuse to remove one of a router's interfaces, so that it does not remove
+// only some.
+func requireUnneeded(ctx context.Context, in *service, id string, interfaces []record) error {
+	router, err1 := routerResource.get(ctx, in, id)
+	floating, err2 := floatingIPResource.list(ctx, in, url.Values{"router_id": {id}}, true)
+	var routes struct {
+		Routes []struct{ Destination, NextHop string }
+	}
+	if err := cmp.Or(err1, err2, router.into(&routes)); err != nil {
+		return err
+	}
+	users := map[string]string{} // by the address that they lead to
+	for _, r := range routes.Routes {
+		users[r.NextHop] = "the route to " + r.Destination
+	}
+	for _, f := range floating {
+		users[f.text("fixed_ip_address")] = "the floating IP " + f.text("floating_ip_address")
+	}
+	for _, item := range interfaces {
+		var port ports.Port
+		if err := item.into(&port); err != nil {
+			return err
+		}
+		for _, ip := range port.FixedIPs {
+			subnet, err := subnets.Get(ctx, in.ServiceClient, ip.SubnetID).Extract()
+			if err != nil {
+				return err
+			}
+			prefix, _ := netip.ParsePrefix(subnet.CIDR) // an invalid one contains nothing
+			for text, user := range users {
+				if address, _ := netip.ParseAddr(text); prefix.Contains(address) {
+					return fmt.Errorf("%s needs the router's interface in %s: remove it first", user, prefix)
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func removeRouter(ctx context.Context, q *request, router record) error {
@@ -179,6 +230,16 @@ func removeRouter(ctx context.Context, q *request, router record) error {
 	if len(floating) > 0 {
 		return fmt.Errorf("the floating IP %s leads through the router (want `kilonova floating-ip detach` first)",
 			floating[0].text("floating_ip_address"))
+	}
+	var routes struct{ Routes []any }
+	if err := router.into(&routes); err != nil {
+		return err
+	}
+	if len(routes.Routes) > 0 { // they go with the router, but would keep their interfaces
+		path := routerResource.at(router.text("id"))
+		if _, err := routerResource.send(ctx, q.in, http.MethodPut, path, object{"routes": []any{}}); err != nil {
+			return err
+		}
 	}
 	if _, err := removeInterfaces(ctx, q.in, router, url.Values{}); err != nil {
 		return err

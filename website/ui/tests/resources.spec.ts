@@ -269,6 +269,30 @@ test("routers are made, connected and deleted, and a refused network leaves noth
   await expect(row(page, /edge active lab/)).toBeVisible();
 });
 
+test("a router with routes is deleted whole, and is never disconnected in part", async ({ page, open, cloud }) => {
+  await cloud.sh("demo", "kilonova network create -cidr 10.1.0.0/24 -cidr fd00:1::/64 -router edge lab");
+  await cloud.sh("demo", "kilonova network create -cidr 10.2.0.0/24 -router edge shop");
+  const router = `/network/v2.0/routers/${await cloud.sh("demo", "kilonova router status -t '{{.id}}' edge")}`;
+  const routes = [
+    { destination: "fd00:9::/64", nexthop: "fd00:1::9" },
+    { destination: "10.9.0.0/24", nexthop: "10.2.0.9" },
+  ];
+  await cloud.api("demo", "PUT", router, { router: { routes } });
+  await open("demo", "networks/routers");
+  await choose(page, "edge", "Disconnect a network…");
+  await page.getByRole("dialog").getByLabel("Network").selectOption("lab");
+  await press(page.getByRole("dialog"), "Disconnect");
+  await expect(page.getByRole("alert")).toContainText("The route to fd00:9::/64 needs the connection");
+  await press(page, "Cancel");
+  await choose(page, "edge", "Remove a route…");
+  await answer(page, "Remove", { Route: "fd00:9::/64 via fd00:1::9" });
+  await expect(row(page, /^edge/)).not.toContainText("fd00:9");
+  await expect(row(page, /^edge/)).toContainText("10.9.0.0/24 via 10.2.0.9");
+  await choose(page, "edge", "Delete…");
+  await answer(page, "Delete");
+  await expect(row(page, /^edge/)).toBeHidden();
+});
+
 test("volumes grow, and are copied through snapshots", async ({ page, open, cloud }) => {
   await open("demo", "volumes");
   await cloud.run("demo", "db");

@@ -14,7 +14,15 @@ import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
 import { Frame } from "./frame";
 import { routerCreation } from "./routers";
-import { addInterface, nameIn, routerInterface, type Topology, unlinking, useTopology } from "./topology";
+import {
+  addInterface,
+  nameIn,
+  requireUnneeded,
+  routerInterface,
+  type Topology,
+  unlinking,
+  useTopology,
+} from "./topology";
 
 const newRouter = "new";
 
@@ -99,8 +107,8 @@ function create(topology: Topology) {
   });
 }
 
-function remove({ id, name }: Network, { links }: Topology) {
-  const own = links.filter(({ network_id }) => network_id === id);
+function remove({ id, name }: Network, topology: Topology) {
+  const own = topology.links.filter(({ network_id }) => network_id === id);
   ask({
     title: `Delete the network ${name || id}?`,
     verb: "Delete",
@@ -112,9 +120,11 @@ function remove({ id, name }: Network, { links }: Topology) {
     run: async (change) => {
       const ports = await networking<Port>("ports", { network_id: id });
       const users = ports.filter(({ device_owner }) => ![routerInterface, "network:dhcp"].includes(device_owner));
-      if (users.length === 0) return perform(change);
       const example = users[0]?.fixed_ips[0]?.ip_address ?? users[0]?.id;
-      throw new Error(`The network is in use by ${counted(users.length, "port")}, for example ${example}.`);
+      if (example)
+        throw new Error(`The network is in use by ${counted(users.length, "port")}, for example ${example}.`);
+      await requireUnneeded(own, topology);
+      return perform(change);
     },
   });
 }

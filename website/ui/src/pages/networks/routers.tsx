@@ -4,13 +4,22 @@ import { deletion, post, put } from "../../api/rest";
 import { projectId } from "../../api/session";
 import { Button, Menu } from "../../widgets/button";
 import { ask } from "../../widgets/dialog";
-import { Input, Select } from "../../widgets/field";
+import { Input, Select, type Values } from "../../widgets/field";
 import { Uses } from "../../widgets/inventory";
 import { Await, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
 import { Frame } from "./frame";
-import { addInterface, nameIn, type Router, type Topology, unlinking, useTopology } from "./topology";
+import {
+  addInterface,
+  nameIn,
+  type Route,
+  type Router,
+  requireUnneeded,
+  type Topology,
+  unlinking,
+  useTopology,
+} from "./topology";
 
 const path = `${network}/routers`;
 
@@ -55,10 +64,13 @@ function connection({ id }: Router, to: Network): Change {
   };
 }
 
+const linksOn = (router: Router, { id }: Network, topology: Topology) =>
+  linksOf(router, topology).filter(({ network_id }) => network_id === id);
+
 function disconnection(router: Router, from: Network, topology: Topology): Change {
   const kilonova = [["router", "disconnect", router.id, from.id]];
   if (router.external_gateway_info?.network_id !== from.id) {
-    return { ...unlinking(linksOf(router, topology).filter((link) => link.network_id === from.id)), kilonova };
+    return { ...unlinking(linksOn(router, from, topology)), kilonova };
   }
   return {
     requests: [put(`${path}/${router.id}`, { router: { external_gateway_info: {} } })],
@@ -67,16 +79,53 @@ function disconnection(router: Router, from: Network, topology: Topology): Chang
   };
 }
 
-const choose = (title: string, verb: string, options: Network[], change: (chosen: Network) => Change) =>
+/** check throws if the change must not begin. */
+function choose(
+  title: string,
+  verb: string,
+  options: Network[],
+  change: (chosen: Network) => Change,
+  check?: (chosen: Network) => Promise<void>,
+) {
+  const chosenIn = (values: Values) => options.filter(({ id }) => id === values.text("network"));
   ask({
     title,
     verb,
     body: (
       <Select label="Network" name="network" options={options} hint="An external network is the router's gateway." />
     ),
+    change: (values) => combine(chosenIn(values).map(change)),
+    run: async (whole, values) => {
+      for (const chosen of chosenIn(values)) await check?.(chosen);
+      return perform(whole);
+    },
+  });
+}
+
+const describe = ({ destination, nexthop }: Route) => `${destination} via ${nexthop}`;
+
+/** The command `kilonova router delete` does this by itself. */
+const routeRemoval = ({ id }: Router, routes: Route[]): Change => ({
+  requests: routes.length > 0 ? [put(`${path}/${id}/remove_extraroutes`, { router: { routes } })] : [],
+  kilonova: [],
+  openstack: routes.map((r) => [
+    "router",
+    "remove",
+    "route",
+    `--route=destination=${r.destination},gateway=${r.nexthop}`,
+    id,
+  ]),
+});
+
+const removeRoute = (router: Router) =>
+  ask({
+    title: `Remove a route of ${router.name || router.id}`,
+    verb: "Remove",
+    danger: true,
+    body: <Select label="Route" name="route" options={router.routes.map(describe)} />,
     change: (values) => {
-      const chosen = options.find(({ id }) => id === values.text("network"));
-      return chosen ? change(chosen) : { requests: [] };
+      const chosen = router.routes.filter((route) => describe(route) === values.text("route"));
+      return { ...routeRemoval(router, chosen), kilonova: undefined };
     },
   });
 
@@ -85,13 +134,22 @@ const remove = (router: Router, topology: Topology) =>
     title: `Delete the router ${router.name || router.id}?`,
     verb: "Delete",
     danger: true,
-    body: <p>Its networks stay, but no longer reach each other or the outside.</p>,
+    body: <p>Its networks stay, but no longer reach each other or the outside. Its routes are deleted.</p>,
     dependents: <Uses kind="router" id={router.id} />,
-    change: () => combine([unlinking(linksOf(router, topology)), deletion(path, router.id, "router")]),
+    change: () =>
+      combine([
+        routeRemoval(router, router.routes),
+        unlinking(linksOf(router, topology)),
+        deletion(path, router.id, "router"),
+      ]),
     // A router that cannot be deleted must keep its networks.
     run: async (change) => {
       const [user] = await networking<FloatingIP>("floatingips", { router_id: router.id });
       if (user) throw new Error(`The floating IP ${user.floating_ip_address} needs the router. Detach it first.`);
+      const [present] = await networking<Router>("routers", { id: router.id });
+      if (`${present?.routes.map(describe)}` !== `${router.routes.map(describe)}`) {
+        throw new Error("Its routes have changed. Open this dialog again.");
+      }
       return perform(change);
     },
   });
@@ -115,11 +173,22 @@ function Actions({ router, topology }: { router: Router; topology: Topology }) {
         rule="network/remove_router_interface"
         off={on.length === 0 && "The router is on no network."}
         onClick={() =>
-          choose(`Disconnect a network from ${name}`, "Disconnect", on, (n) => disconnection(router, n, topology))
+          choose(
+            `Disconnect a network from ${name}`,
+            "Disconnect",
+            on,
+            (n) => disconnection(router, n, topology),
+            (n) => requireUnneeded(linksOn(router, n, topology), topology),
+          )
         }
       >
         Disconnect a network…
       </Button>
+      {router.routes.length > 0 && (
+        <Button rule="network/remove_extraroutes" onClick={() => removeRoute(router)}>
+          Remove a route…
+        </Button>
+      )}
       <Button rule="network/delete_router" onClick={() => remove(router, topology)}>
         Delete…
       </Button>
@@ -153,6 +222,7 @@ function List({ topology }: { topology: Topology }) {
             </>
           ),
         Networks: (row) => inside(row).join(", "),
+        Routes: (row) => row.routes.map(describe).join(", "),
         Actions: (row) => <Actions router={row} topology={topology} />,
       }}
     />

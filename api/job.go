@@ -236,6 +236,14 @@ func (c *Client) ScaleJob(ctx context.Context, name string, request ScaleRequest
 // RevertRequest names the version to go back to; 0 is the newest stable one before the present one.
 type RevertRequest struct {
 	Version uint64 `json:"version,omitempty"`
+	// CheckIndex is that of the revert's JobPlan. With it, the revert fails with status 409 if the job has changed since.
+	CheckIndex string `json:"check_index,omitempty"`
+}
+
+// PlanJobRevert tells what RevertJob would do with a version, and changes nothing.
+func (c *Client) PlanJobRevert(ctx context.Context, name string, version uint64) (p JobPlan, err error) {
+	err = c.put(ctx, jobPath(name)+"/revert-plan", RevertRequest{Version: version}, &p)
+	return p, err
 }
 
 // RevertJob submits a copy of an earlier version.
@@ -269,9 +277,19 @@ const (
 	Fail    DeploymentOrder = "fail" // ends it, and reverts it if the file says so
 )
 
-// OrderDeployment gives an order to the deployment of a job.
-func (c *Client) OrderDeployment(ctx context.Context, name string, order DeploymentOrder) (j Job, err error) {
-	err = c.put(ctx, jobPath(name)+"/"+url.PathEscape(string(order)), nil, &j)
+// OrderDeployment gives an order to the deployment of a job, whatever its version.
+func (c *Client) OrderDeployment(ctx context.Context, name string, order DeploymentOrder) (Job, error) {
+	return c.OrderDeploymentOf(ctx, name, 0, order)
+}
+
+// OrderDeploymentOf is OrderDeployment that fails with status 409 unless the job still has a version. 0 checks nothing.
+func (c *Client) OrderDeploymentOf(ctx context.Context, name string, version uint64,
+	order DeploymentOrder) (j Job, err error) {
+	query := url.Values{}
+	if version != 0 {
+		query.Set("version", fmt.Sprint(version))
+	}
+	err = c.exchange(ctx, http.MethodPut, jobPath(name)+"/"+url.PathEscape(string(order)), query, nil, &j)
 	return j, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"fmt"
 	"net/http"
 )
 
@@ -13,7 +14,8 @@ func init() {
 		var rotation int
 		return instanceResource.command(definition{name: "snapshot", usage: "[options] ID|NAME NEW", min: 2, max: 2,
 			synopsis: "Save the root disk of an instance as an image", output: true,
-			prose: "Makes an image with the name NEW of the instance's root disk, and waits until it is active.",
+			prose: "Makes an image with the name NEW of the instance's root disk, and waits until it is active. It " +
+				"names the disks that the image lacks. `kilonova backup create` saves all disks.",
 			flags: func(set *flag.FlagSet) {
 				detachFlag(set, &detach)
 				set.IntVar(&rotation, "keep", 0, "Make it a backup, and delete all but this `NUMBER` of the "+
@@ -39,6 +41,9 @@ func init() {
 			if err := q.in.call(ctx, http.MethodPost, instanceResource.at(id, "action"), body, &answer); err != nil {
 				return err
 			}
+			if err := q.noteDisksLeftOut(ctx, id); err != nil {
+				return err
+			}
 			done := func(record) (bool, error) { return true, nil }
 			if !detach {
 				if err := q.awaitNewOperations(ctx, id, "snapshot", before); err != nil {
@@ -53,4 +58,33 @@ func init() {
 			return printItem[imageView](q.session, imageResource, image)
 		})
 	})
+}
+
+// noteDisksLeftOut names the disks of an instance that its snapshot lacks.
+func (q *request) noteDisksLeftOut(ctx context.Context, id string) error {
+	item, err := instanceResource.get(ctx, q.in, id)
+	if err != nil {
+		return err
+	}
+	var server struct {
+		Image   any // "" if the root disk is a volume
+		Flavor  struct{ Ephemeral int }
+		Volumes []struct{ ID string } `json:"os-extended-volumes:volumes_attached"`
+	}
+	if err := item.into(&server); err != nil {
+		return err
+	}
+	var lacks []string
+	if server.Flavor.Ephemeral > 0 {
+		lacks = append(lacks, fmt.Sprintf("the ephemeral disks of %d GiB", server.Flavor.Ephemeral))
+	}
+	if server.Image != "" { // otherwise the image refers to a snapshot of each volume
+		for _, v := range server.Volumes {
+			lacks = append(lacks, "the volume "+v.ID)
+		}
+	}
+	if lacks != nil {
+		q.notef("The snapshot leaves out %s. `kilonova backup create` saves all disks.", joined(lacks))
+	}
+	return nil
 }

@@ -22,21 +22,25 @@ func init() {
 	} {
 		register(func() *definition {
 			f := &follower{detach: c.order == api.Pause}
-			d := &definition{name: "job " + string(c.order), usage: "[options] JOB", synopsis: c.synopsis,
-				prose: c.prose,
-				agent: true, output: true, min: 1, max: 1,
+			d := &definition{name: "job " + string(c.order), usage: "[options] JOB [VERSION]", synopsis: c.synopsis,
+				prose: c.prose + " With VERSION it acts in one region, and fails if the job has another version.",
+				agent: true, output: true, min: 1, max: 2,
 				run: func(ctx context.Context, s *session, args []string) error {
+					version, err := versionArgument(args)
+					if err != nil {
+						return err
+					}
 					if err := f.open(ctx, s, args[0]); err != nil {
 						return err
 					}
-					if c.order == api.Promote {
+					if c.order == api.Promote && version == 0 { // each region has its own numbers
 						if all, err := s.findRegionalJobs(ctx, f.client, args[0]); err != nil {
 							return err
 						} else if all != nil {
 							return all.promote(ctx, f.detach)
 						}
 					}
-					j, err := f.client.OrderDeployment(ctx, args[0], c.order)
+					j, err := f.client.OrderDeploymentOf(ctx, args[0], version, c.order)
 					return f.follow(ctx, j, err)
 				}}
 			if !f.detach {

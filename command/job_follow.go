@@ -101,7 +101,7 @@ func (f *follower) verdict(ctx context.Context, first *api.Job) error {
 	case deploys(j, "paused"):
 		f.notef("Waiting for: kilonova job resume %s", j.Name)
 	case deploys(j, "waiting") && j.Deployment.Canaries != nil:
-		f.notef("Waiting for: kilonova job promote %s", j.Name)
+		f.notef("Waiting for: kilonova job promote %s %d", j.Name, j.Version)
 	case deploys(j, "waiting"):
 		f.notef("Waiting, because %s", printable(j.Deployment.Reason))
 	case j.Status == api.JobDegraded:

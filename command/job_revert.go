@@ -2,6 +2,8 @@ package command
 
 import (
 	"context"
+	"flag"
+	"io"
 	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -15,12 +17,23 @@ func init() {
 			agent:  true,
 			output: true, min: 1, max: 2, flags: c.flags, run: c.run,
 			prose: "Submits a copy of a version, by default of the newest stable one before the present one. The job " +
-				"then acts as you. " + followProse,
+				"then acts as you. It can rebuild instances, which erases their local disks: see the plan with " +
+				"-dry-run. " + followProse,
 		}
 	})
 }
 
-type jobRevert struct{ follower }
+type jobRevert struct {
+	follower
+	dryRun     bool
+	checkIndex string
+}
+
+func (c *jobRevert) flags(set *flag.FlagSet) {
+	c.follower.flags(set)
+	set.BoolVar(&c.dryRun, "dry-run", false, "Only show the plan")
+	set.StringVar(&c.checkIndex, "check-index", "", "Revert only if the plan still has this check `INDEX`")
+}
 
 // versionArgument returns the version that follows the name of a job, or 0.
 func versionArgument(args []string) (uint64, error) {
@@ -39,9 +52,19 @@ func (c *jobRevert) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+	if c.dryRun && c.checkIndex != "" {
+		return usagef("give either -dry-run or -check-index")
+	}
 	if err := c.open(ctx, s, args[0]); err != nil {
 		return err
 	}
-	j, err := c.client.RevertJob(ctx, args[0], api.RevertRequest{Version: version})
+	if c.dryRun {
+		p, err := c.client.PlanJobRevert(ctx, args[0], version)
+		if err != nil {
+			return err
+		}
+		return s.print(p, func(w io.Writer) { writeJobPlan(w, &p) })
+	}
+	j, err := c.client.RevertJob(ctx, args[0], api.RevertRequest{Version: version, CheckIndex: c.checkIndex})
 	return c.follow(ctx, j, err)
 }

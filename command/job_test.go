@@ -115,10 +115,16 @@ func TestJobUpdate(t *testing.T) {
 	do(t, "job pause example")
 	require.Regexp(t, `Deployment.* paused`, do(t, "job status example"))
 	require.Equal(t, ExitWaiting, run(t, "job", "resume", "example").code)
-	require.Equal(t, "example  version 2  available: 2 available", do(t, "job promote example"))
+	for _, order := range []string{"promote", "pause", "resume", "fail"} {
+		require.Contains(t, refused(t, "job "+order+" example 1"), "has version 2, not 1")
+	}
+	require.Equal(t, "example  version 2  available: 2 available", do(t, "job promote example 2"))
 	require.Contains(t, refused(t, "job fail example"), "no deployment that goes on")
 
-	require.Equal(t, "example  version 3  available: 2 available", do(t, "job revert example"))
+	require.Regexp(t, `(?s)^- web  metadata.new.*2 to change in place`, do(t, "job revert -dry-run example"))
+	require.Contains(t, refused(t, "job revert -check-index 1:00000000 example"), "plan again")
+	index := do(t, "job revert -dry-run -t {{.check_index}} example")
+	require.Equal(t, "example  version 3  available: 2 available", do(t, "job revert -check-index "+index+" example"))
 	require.Regexp(t, `^Version 3 .* copy of 1  successful\n  - web  metadata.new`, do(t, "job history example"))
 	require.Contains(t, do(t, "job inspect example 2"), `"canary": 1`)
 	require.Contains(t, refused(t, "job restart example example-web-7"), "no slot")

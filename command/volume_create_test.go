@@ -24,6 +24,16 @@ func newCloudWithStore(t *testing.T) *testCloud {
 	return c
 }
 
+func TestInstanceSnapshotNamesTheDisksThatItLacks(t *testing.T) {
+	newCloudWithStore(t)
+	do(t, "flavor create -memory 64 -disk 1 -ephemeral 2 two-disks")
+	do(t, "instance run -flavor two-disks -image disk a")
+	id := do(t, "volume create -size 1 data -t {{.id}}")
+	do(t, "volume attach data a")
+	require.Contains(t, run(t, "instance", "snapshot", "-detach", "a", "root-only").err,
+		"leaves out the ephemeral disks of 2 GiB, the volume "+id)
+}
+
 func TestVolumesAndSnapshots(t *testing.T) {
 	c := newCloudWithStore(t)
 	do(t, "instance run -flavor 1 -image disk a")

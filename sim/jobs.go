@@ -248,7 +248,9 @@ func (u *user) actOnJobs() {
 	j := jobs.Get(r, jobs.Key{ProjectID: jobProject, Job: name})
 	call := func(verb string, f func(context.Context, *job.Service) error) { _ = u.callJobs(s, verb+" "+name, f) }
 	order := func(o jobs.Order) {
-		call(string(o), func(ctx context.Context, js *job.Service) error { return js.Order(ctx, jobOwner, name, o) })
+		call(string(o), func(ctx context.Context, js *job.Service) error {
+			return js.Order(ctx, jobOwner, name, o, j.Version)
+		})
 	}
 	switch n := rand.N(20); {
 	case j != nil && name != "report" && hasProvenSlot(r, j) && n%2 == 0: // a revert then has most to lose
@@ -280,7 +282,7 @@ func (u *user) actOnJobs() {
 		})
 	case n < 19:
 		call("revert", func(ctx context.Context, js *job.Service) error {
-			return js.Revert(ctx, jobOwner, name, j.Version-1)
+			return js.Revert(ctx, jobOwner, name, api.RevertRequest{Version: j.Version - 1})
 		})
 	default:
 		order(jobs.Fail)

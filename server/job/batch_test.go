@@ -151,9 +151,9 @@ func TestRevertOfABatchJobStartsNoRun(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.run(batchOf(1, api.BatchSpec{}))
 		c.run(batchOf(2, api.BatchSpec{}))
-		require.NoError(t, c.Revert(c.ctx, alice, "shop", 0))
+		require.NoError(t, c.Revert(c.ctx, alice, "shop", api.RevertRequest{}))
 		require.Len(t, c.runs(), 2)
-		require.ErrorContains(t, c.Revert(c.ctx, alice, "shop", 1), "already")
+		require.ErrorContains(t, c.Revert(c.ctx, alice, "shop", api.RevertRequest{Version: 1}), "already")
 	})
 }
 

@@ -60,38 +60,51 @@ func (s *Service) submit(ctx context.Context, caller policy.Caller, rd state.Rea
 
 // Revert submits a copy of a version, or for 0 of the newest stable one before the present one. It makes
 // the caller the job's owner.
-func (s *Service) Revert(ctx context.Context, caller policy.Caller, name string, number uint64) error {
+func (s *Service) Revert(ctx context.Context, caller policy.Caller, name string, r api.RevertRequest) error {
 	return s.change(ctx, caller, RuleRevert, func(rd state.Reader) error {
-		j, err := Find(rd, caller, name)
+		sub, err := s.prepareRevert(ctx, caller, rd, name, r.Version)
 		if err != nil {
 			return err
 		}
-		to := jobs.GetVersion(rd, j.Key, number)
-		for v := range jobs.Versions(rd, j.Key) {
-			if number == 0 && v.Number < j.Version && (v.Batch || jobs.GetDeployment(rd, j.Key, v.Number).Stable) {
-				to = v
-			}
-		}
-		switch {
-		case to == nil && number == 0:
-			return conflict("job %s has no earlier version that was deployed: name one of `kilonova job history`", name)
-		case to == nil:
-			return structs.Errorf(structs.KindNotFound, "job %s has no version %d", name, number)
-		}
-		sub, err := s.begin(rd, caller, name)
-		if err != nil {
-			return err
-		}
-		var problems Problems
-		if err := s.check(ctx, caller, rd, scope{all: &problems}, sub, to.Copy()); err != nil {
-			return err
-		} else if len(problems) > 0 {
-			return conflict("version %d cannot run any more: %v", to.Number, problems)
-		} else if !sub.isNew() && j.Goal == jobs.Running {
-			return conflict("job %s has the file of version %d already", name, to.Number)
+		if r.CheckIndex != "" && r.CheckIndex != sub.checkIndex() {
+			return conflict("the job has changed since the plan: plan again")
 		}
 		return s.submit(ctx, caller, rd, sub)
 	})
+}
+
+func (s *Service) prepareRevert(ctx context.Context, caller policy.Caller, rd state.Reader, name string,
+	number uint64) (*submission, error) {
+	j, err := Find(rd, caller, name)
+	if err != nil {
+		return nil, err
+	}
+	to := jobs.GetVersion(rd, j.Key, number)
+	for v := range jobs.Versions(rd, j.Key) {
+		if number == 0 && v.Number < j.Version && (v.Batch || jobs.GetDeployment(rd, j.Key, v.Number).Stable) {
+			to = v
+		}
+	}
+	switch {
+	case to == nil && number == 0:
+		return nil, conflict("job %s has no earlier version that was deployed: name one of `kilonova job history`", name)
+	case to == nil:
+		return nil, structs.Errorf(structs.KindNotFound, "job %s has no version %d", name, number)
+	}
+	sub, err := s.begin(rd, caller, name)
+	if err != nil {
+		return nil, err
+	}
+	var problems Problems
+	switch err := s.check(ctx, caller, rd, scope{all: &problems}, sub, to.Copy()); {
+	case err != nil:
+		return nil, err
+	case len(problems) > 0:
+		return nil, conflict("version %d cannot run any more: %v", to.Number, problems)
+	case !sub.isNew() && j.Goal == jobs.Running:
+		return nil, conflict("job %s has the file of version %d already", name, to.Number)
+	}
+	return sub, nil
 }
 
 // service returns a service that is to run.
@@ -186,14 +199,19 @@ func findSlot(rd state.Reader, j *jobs.Job, name string) (*jobs.Slot, error) {
 	return nil, structs.Errorf(structs.KindNotFound, "job %s has no slot %.80q", j.Job, name)
 }
 
-// Order promotes, pauses, resumes or fails the deployment of a service.
-func (s *Service) Order(ctx context.Context, caller policy.Caller, name string, order jobs.Order) error {
+// Order promotes, pauses, resumes or fails the deployment of a version of a service, or for 0 of any.
+func (s *Service) Order(ctx context.Context, caller policy.Caller, name string, order jobs.Order,
+	version uint64) error {
 	return s.change(ctx, caller, RuleOrder, func(rd state.Reader) error {
 		j, err := service(rd, caller, name)
-		if err == nil {
-			_, err = jobs.DeploymentOrder.Propose(ctx, s.core,
-				&jobs.OrderRequest{Key: j.Key, Order: order, Now: s.Compute.Time()})
+		if err != nil {
+			return err
 		}
+		request := &jobs.OrderRequest{Key: j.Key, Order: order, Version: version, Now: s.Compute.Time()}
+		if err := request.CheckVersion(j); err != nil { // servers of the previous release do not check it
+			return err
+		}
+		_, err = jobs.DeploymentOrder.Propose(ctx, s.core, request)
 		return err
 	})
 }

@@ -40,7 +40,7 @@ func (c *cloud) wait() {
 }
 
 func (c *cloud) order(o jobs.Order) {
-	require.NoError(c.t, c.Order(c.ctx, alice, "shop", o))
+	require.NoError(c.t, c.Order(c.ctx, alice, "shop", o, 0))
 	c.wait()
 }
 
@@ -144,7 +144,7 @@ func TestCanaryWaitsForItsPromotion(t *testing.T) {
 		c.pass(time.Minute)
 		require.Equal(t, []uint64{1, 1, 1, 1, 2}, c.versions(), "a repair is no canary")
 
-		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Promote))
+		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Promote, 0))
 		c.pass(time.Second)
 		require.Equal(t, []uint64{1, 1, 1, 2, 2, 2}, c.versions())
 		c.order(jobs.Pause)
@@ -153,7 +153,7 @@ func TestCanaryWaitsForItsPromotion(t *testing.T) {
 		c.order(jobs.Resume)
 		c.requireDeployed(2, 4)
 		require.Len(t, c.ports(), 4)
-		require.Equal(t, structs.KindConflict, structs.KindOf(c.Order(c.ctx, alice, "shop", jobs.Promote)))
+		require.Equal(t, structs.KindConflict, structs.KindOf(c.Order(c.ctx, alice, "shop", jobs.Promote, 0)))
 
 		spec.Groups[0].Image, spec.Groups[0].Update = "disk", &api.UpdateSpec{Canary: 3, AutoPromote: true}
 		c.settle(spec)
@@ -240,11 +240,11 @@ func TestFailureWithoutRevertKeepsTheVersions(t *testing.T) {
 		c.requireStates(available, jobs.SlotUnhealthy, available)
 		c.requireQuiet()
 
-		require.NoError(t, c.Revert(c.ctx, bob, "shop", 0))
+		require.NoError(t, c.Revert(c.ctx, bob, "shop", api.RevertRequest{}))
 		c.wait()
 		c.requireDeployed(3, 3)
 		require.Equal(t, structs.UserID("bob"), c.job().Owner.UserID)
-		require.Equal(t, structs.KindNotFound, structs.KindOf(c.Revert(c.ctx, bob, "shop", 9)))
+		require.Equal(t, structs.KindNotFound, structs.KindOf(c.Revert(c.ctx, bob, "shop", api.RevertRequest{Version: 9})))
 	})
 }
 
@@ -317,7 +317,7 @@ func TestAllowRefusesWorseChanges(t *testing.T) {
 
 		spec.Groups[0].Image, spec.Groups[0].Flavor = "disk", "m1.large"
 		c.settle(spec)
-		require.NoError(t, c.Revert(c.ctx, alice, "shop", 1))
+		require.NoError(t, c.Revert(c.ctx, alice, "shop", api.RevertRequest{Version: 1}))
 		c.wait()
 		require.Equal(t, `shop-web-0 needs a replace, and allow is "resize"`, c.deployment().Reason)
 	})

@@ -277,7 +277,7 @@ func TestWithdrawnSlotLeavesAFencedHost(t *testing.T) {
 		c.loseHost(host)
 		c.lead()
 		c.pass(time.Minute)
-		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Fail))
+		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Fail, 0))
 		c.pass(time.Minute)
 		c.fence(host)
 		c.pass(time.Hour)

@@ -196,8 +196,8 @@ func (c *cloud) heal() {
 			c.core.Write(func(tx *state.Txn) { instances.DeleteOrphan(tx, o.Guest.InstanceID, o.HostID) })
 		}
 		if j := c.job(); j != nil && c.deployment().Active() {
-			_ = c.Order(c.ctx, alice, "shop", jobs.Resume)
-			_ = c.Order(c.ctx, alice, "shop", jobs.Promote)
+			_ = c.Order(c.ctx, alice, "shop", jobs.Resume, 0)
+			_ = c.Order(c.ctx, alice, "shop", jobs.Promote, 0)
 		}
 		c.pass(time.Second / 5)
 		time.Sleep(100 * time.Second) // in a bubble
@@ -233,11 +233,11 @@ func (c *cloud) disturb(t *rapid.T, hasVolume bool) {
 	host := instances.HostByName(c.core.Stale(), fmt.Sprint("host-", n%2))
 	switch down := host.Status == instances.HostDown; {
 	case kind == -5:
-		_ = c.Revert(c.ctx, alice, "shop", uint64(n))
+		_ = c.Revert(c.ctx, alice, "shop", api.RevertRequest{Version: uint64(n)})
 	case kind == -4:
 		_ = c.Restart(c.ctx, alice, "shop", api.RestartRequest{Replace: n%2 == 0})
 	case kind == -3:
-		_ = c.Order(c.ctx, alice, "shop", []jobs.Order{jobs.Promote, jobs.Pause, jobs.Resume, jobs.Fail}[n%4])
+		_ = c.Order(c.ctx, alice, "shop", []jobs.Order{jobs.Promote, jobs.Pause, jobs.Resume, jobs.Fail}[n%4], 0)
 	case kind <= 0:
 		_ = c.submit(alice, drawSpec(t, hasVolume))
 	case kind == 1:

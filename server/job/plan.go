@@ -33,19 +33,41 @@ func (s *Service) PlanWithCopies(ctx context.Context, caller policy.Caller, spec
 	if err != nil {
 		return nil, err
 	}
-	ctx = image.Assume(ctx, copies)
-	err = s.Compute.Simulate(nomadlike.WithReadScope(ctx), func(ctx context.Context, sim *whatif.Simulation) error {
-		copied, err := simulateCopies(ctx, sim, copies)
-		if err != nil {
-			return err
-		}
-		rd := sim.State()
-		sub, err := s.prepare(ctx, caller, rd, spec)
-		if err != nil {
-			return err
-		}
-		p = s.plan(rd, sub)
+	var copied []string
+	p, err = s.simulate(image.Assume(ctx, copies), caller,
+		func(ctx context.Context, sim *whatif.Simulation) (_ *submission, err error) {
+			copied, err = simulateCopies(ctx, sim, copies)
+			if err != nil {
+				return nil, err
+			}
+			return s.prepare(ctx, caller, sim.State(), spec)
+		})
+	if p != nil {
 		p.Copies = copied
+	}
+	return p, err
+}
+
+// PlanRevert says what Revert would do, and changes nothing.
+func (s *Service) PlanRevert(ctx context.Context, caller policy.Caller, name string,
+	number uint64) (*api.JobPlan, error) {
+	if err := caller.Authorize(RulePlan, caller.Own()); err != nil {
+		return nil, err
+	}
+	return s.simulate(ctx, caller, func(ctx context.Context, sim *whatif.Simulation) (*submission, error) {
+		return s.prepareRevert(ctx, caller, sim.State(), name, number)
+	})
+}
+
+// simulate returns the plan of the submission that prepare returns.
+func (s *Service) simulate(ctx context.Context, caller policy.Caller,
+	prepare func(context.Context, *whatif.Simulation) (*submission, error)) (p *api.JobPlan, err error) {
+	err = s.Compute.Simulate(nomadlike.WithReadScope(ctx), func(ctx context.Context, sim *whatif.Simulation) error {
+		sub, err := prepare(ctx, sim)
+		if err != nil {
+			return err
+		}
+		p = s.plan(sim.State(), sub)
 		if sub.isNew() {
 			p.Changes = Changes(caller, sub.present, sub.version)
 		}

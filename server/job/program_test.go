@@ -86,7 +86,7 @@ func TestProgramChangesInPlaceWithinTheBudget(t *testing.T) {
 		c.pass(time.Minute)
 		require.Equal(t, []string{"web"}, c.deployment().Canaries)
 		require.Equal(t, "one", c.logOf("shop-web-2", api.LogOptions{}))
-		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Promote))
+		require.NoError(t, c.Order(c.ctx, alice, "shop", jobs.Promote, 0))
 		c.pass(time.Minute)
 		require.Equal(t, jobs.DeploymentSuccessful, c.deployment().Status)
 		require.Equal(t, before, c.instance(2))
@@ -136,14 +136,14 @@ func TestVersionsOfASecret(t *testing.T) {
 		require.NoError(t, c.Service.Renew(c.ctx, alice, "shop", "db"))
 		requireValue("value-2")
 		require.False(t, c.plan(alice, spec).Changed)
-		require.NoError(t, c.Revert(c.ctx, alice, "shop", 1))
+		require.NoError(t, c.Revert(c.ctx, alice, "shop", api.RevertRequest{Version: 1}))
 		requireValue("value-1")
 		require.ErrorContains(t, c.DeleteSecret(c.ctx, alice, "db"), "used by job shop")
 
 		c.run(withCommand(shopOf(1), "serve"))
 		require.NoError(t, c.DeleteSecret(c.ctx, alice, "db"))
 		require.NoError(t, c.PutSecret(c.ctx, alice, "db", []byte("value-3")))
-		require.ErrorContains(t, c.Revert(c.ctx, alice, "shop", 1), "version 1 of secret db is gone")
+		require.ErrorContains(t, c.Revert(c.ctx, alice, "shop", api.RevertRequest{Version: 1}), "version 1 of secret db is gone")
 
 		require.Error(t, c.PutSecret(c.ctx, alice, "db", make([]byte, jobs.MaxSecretBytes+1)))
 		for i := range jobs.MaxSecrets - 1 {

@@ -138,7 +138,7 @@ func TestRevertKeepsAScaling(t *testing.T) {
 		c.run(spec)
 		spec.Groups[0].Count = new(1)
 		c.run(spec)
-		require.NoError(t, c.Revert(c.ctx, alice, "shop", 0))
+		require.NoError(t, c.Revert(c.ctx, alice, "shop", api.RevertRequest{}))
 		c.wait()
 		c.requireDeployed(6, 5)
 

@@ -125,7 +125,7 @@ func TestUnhealthyCanaryCannotBePromoted(t *testing.T) {
 		canary := c.instance(2).ID
 		c.sick[canary] = true
 		c.pass(time.Minute)
-		require.Equal(t, structs.KindConflict, structs.KindOf(c.Order(c.ctx, alice, "shop", jobs.Promote)))
+		require.Equal(t, structs.KindConflict, structs.KindOf(c.Order(c.ctx, alice, "shop", jobs.Promote, 0)))
 		c.sick[canary] = false
 		c.pass(time.Minute)
 		c.order(jobs.Promote)

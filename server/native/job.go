@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http"
 	"reflect"
+	"strconv"
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/api"
@@ -56,6 +57,8 @@ func (s *service) jobRoutes() []httpapi.Route {
 			doc("scaleJob", "Set the count of a group", api.Job{}), "count"),
 		jobAction("revert", job.RuleRevert, s.revertJob,
 			doc("revertJob", "Submit a copy of an earlier version", api.Job{})),
+		jobAction("revert-plan", job.RulePlan, s.planRevert,
+			doc("planJobRevert", "Tell what a revert would do", api.JobPlan{})),
 		jobAction("renew", job.RuleRun, s.renewJob,
 			doc("renewJobSecret", "Give a job the newest version of a secret", api.Job{}), "secret"),
 		jobAction("restart", job.RuleRestart, s.restartJob,
@@ -68,10 +71,11 @@ func (s *service) jobRoutes() []httpapi.Route {
 	}
 	for _, order := range []jobs.Order{jobs.Promote, jobs.Pause, jobs.Resume, jobs.Fail} {
 		routes = append(routes, httpapi.Route{Method: put, Path: "/jobs/{name}/" + string(order), Rule: job.RuleOrder,
-			Query: noQuery,
+			Query: orderQuery,
 			Doc:   doc(string(order)+"Deployment", "Tell the deployment of a job to "+string(order), api.Job{}),
 			Handler: func(r *httpapi.Request) (any, error) {
-				return changedJob(r, s.opts.Jobs.Order(r.Context(), r.Caller, r.Vars["name"], order))
+				version, _ := strconv.ParseUint(r.Query().Get("version"), 10, 64) // 0 if there is none
+				return changedJob(r, s.opts.Jobs.Order(r.Context(), r.Caller, r.Vars["name"], order, version))
 			}})
 	}
 	return routes
@@ -165,6 +169,8 @@ var (
 	purgeQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {` + projectParameter + `,
 		"purge": {"type": "string", "enum": ["true", "false", ""]},
 		"volumes": {"type": "string", "enum": ["true", "false", ""]}}}`)
+	orderQuery = schema.Must(`{"type": "object", "additionalProperties": false, "properties": {
+		"version": {"type": "string", "pattern": "^[1-9][0-9]{0,17}$"}}}`)
 	noQuery = schema.Must(`{"type": "object", "additionalProperties": false}`)
 )
 
@@ -333,7 +339,14 @@ func (s *service) scaleJob(r *httpapi.Request, req api.ScaleRequest) (any, error
 }
 
 func (s *service) revertJob(r *httpapi.Request, req api.RevertRequest) (any, error) {
-	return changedJob(r, s.opts.Jobs.Revert(r.Context(), r.Caller, r.Vars["name"], req.Version))
+	return changedJob(r, s.opts.Jobs.Revert(r.Context(), r.Caller, r.Vars["name"], req))
+}
+
+func (s *service) planRevert(r *httpapi.Request, req api.RevertRequest) (any, error) {
+	if req.CheckIndex != "" {
+		return nil, httpapi.BadRequest("a plan takes no check_index: it returns one")
+	}
+	return s.opts.Jobs.PlanRevert(r.Context(), r.Caller, r.Vars["name"], req.Version)
 }
 
 func (s *service) restartJob(r *httpapi.Request, req api.RestartRequest) (any, error) {

@@ -203,6 +203,17 @@ type OrderRequest struct {
 	Key
 	Order Order        `codec:"o"`
 	Now   structs.Time `codec:"now"`
+	// Version is that of the deployment for which the order is meant; 0 is any.
+	Version uint64 `codec:"v,omitempty" since:"19,drop"`
+}
+
+// CheckVersion refuses an order that is meant for another version than that of a job.
+func (r *OrderRequest) CheckVersion(j *Job) error {
+	if r.Version != 0 && r.Version != j.Version {
+		return structs.Errorf(structs.KindConflict, "job %s has version %d, not %d: look at it again before you %s it",
+			r.Job, j.Version, r.Version, r.Order)
+	}
+	return nil
 }
 
 // DeploymentOrder promotes, pauses, resumes or fails a deployment.
@@ -211,6 +222,9 @@ var DeploymentOrder = fsm.RegisterOnce(382, "job-deployment-order",
 		j := Get(tx, r.Key)
 		if j == nil || !CurrentDeployment(tx, j).Active() {
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "job %s has no deployment that goes on", r.Job)
+		}
+		if err := r.CheckVersion(j); err != nil {
+			return fsm.None{}, err
 		}
 		d := CurrentDeployment(tx, j)
 		v := Verdict{Status: DeploymentRunning, Canaries: d.Canaries}

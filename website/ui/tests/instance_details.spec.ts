@@ -66,3 +66,22 @@ test("an instance lists its disks and snapshots, and rolls back to one", async (
   await open("demo", "instances/new");
   await expect(chosen).toHaveText("before");
 });
+
+test("a rebuild offers only the instance's own image, and wants its name", async ({ page, open, cloud }) => {
+  const own = await cloud.run("demo", "web");
+  await cloud.sh("demo", "kilonova volume create -image kilonova-guest -size 1 root");
+  const fromVolume = await cloud.sh("demo", "kilonova instance run -t '{{.id}}' -volume root db");
+  for (const [id, name, chosen] of [
+    [own, "web", "kilonova-guest"],
+    [fromVolume, "db", "Choose an image"],
+  ]) {
+    await open("demo", `instances/${id}`);
+    await press(page, "More");
+    await press(page, "Rebuild…");
+    await expect(page.getByLabel("Image", { exact: true }).locator(":checked")).toHaveText(chosen);
+    await expect(page.getByLabel(`Type ${name} to confirm`)).toBeVisible();
+  }
+  await page.getByLabel("Type db to confirm").fill("db");
+  await press(page.getByRole("dialog"), "Rebuild");
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText("Choose an image.");
+});

@@ -1,5 +1,7 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { answer, audit, expect, press, test } from "./fixtures";
-import { choose, copied, file, row, tab, tasks, visit } from "./steps";
+import { choose, copied, file, refused, row, tab, tasks, visit } from "./steps";
 
 const shop = (flavor: string) => `variable "release" { default = "1" }
 job "shop" {
@@ -61,6 +63,7 @@ test("a job goes from its file to promotion and revert", async ({ page, open, cl
 
   await tab(page, "Versions");
   await press(page, "Revert to version 1");
+  await expect(page.getByRole("dialog")).toContainText("2 to change in place");
   await answer(page, "Revert");
   await expect(row(page, /^3 copy of 1/)).toBeVisible();
   await slowly(deployment).toContainText("Version 3 waits");
@@ -94,6 +97,25 @@ test("a job goes from its file to promotion and revert", async ({ page, open, cl
   await page.getByLabel("Also delete the ports").check();
   await answer(page, "Stop");
   await slowly(page.getByText("No jobs yet.")).toBeVisible();
+});
+
+test("a dialog does only what it has said", async ({ page, open, cloud }) => {
+  test.slow();
+  writeFileSync(join(cloud.dir, "shop.hcl"), shop("m1.tiny").replace("metadata = {", "user_data = var.release\n$&"));
+  const submit = (release: number) => cloud.sh("demo", `kilonova job run -var release=${release} shop.hcl || true`);
+  await submit(1);
+  await submit(2);
+  await open("demo", "jobs/shop");
+  await press(page, "Promote");
+  await submit(3);
+  await refused(page, "Promote", {}, "has version 3, not 2");
+  await press(page, "Cancel");
+
+  await tab(page, "Versions");
+  await press(page, "Revert to version 1");
+  await expect(page.getByRole("dialog")).toContainText("local disks are lost");
+  await submit(4);
+  await refused(page, "Revert", {}, "has changed since the plan");
 });
 
 test("a batch job is dispatched with parameters", async ({ page, open, cloud }) => {

@@ -47,7 +47,7 @@ test("a host that is down is fenced and evacuated", async ({ page, open, cloud }
   const cutPower = await cloud.addHost();
   await cloud.sh("admin", "for n in 1 2 3; do kilonova host disable host-$n; done");
   await cloud.runMany("admin", "db", 2);
-  await cloud.sh("admin", "for n in 1 2 3; do kilonova host enable host-$n; done");
+  await cloud.sh("admin", "kilonova instance pause db-2; for n in 1 2 3; do kilonova host enable host-$n; done");
   await cutPower();
   await open("admin");
   await page.getByRole("link", { name: "Plan evacuation" }).click();
@@ -64,12 +64,21 @@ test("a host that is down is fenced and evacuated", async ({ page, open, cloud }
   await audit(page, "capacity-fence");
   await answer(page, "Fence", typed);
   await expect(region(page, "sim-1")).toContainText("by statement");
+  // One refusal does not hold up the other instance, and the second attempt has only what is left.
+  await page.route("**/action", (route) => route.fulfill({ status: 409, json: { error: "not now" } }), { times: 1 });
+  await press(page, "Evacuate…");
+  await page.getByLabel("Type sim-1 to confirm").fill("sim-1");
+  await press(page.getByRole("dialog"), "Evacuate");
+  const results = page.getByRole("dialog", { name: "Evacuate failed for 1 of 2" });
+  await expect(results.getByRole("row", { name: /db-/ })).toHaveText([/not now/, /accepted/]);
+  await press(results, "Close");
+  await expect(evacuation.getByRole("status")).toContainText("1 of 1 can");
   await press(page, "Evacuate…");
   await answer(page, "Evacuate", typed);
   await expect(region(page, "Instances on sim-1")).toContainText("It has no instances.");
   await expect(evacuation).toContainText("No instance is left");
   await page.goto(`${cloud.url}/ui/instances`);
-  await expect(page.getByRole("row", { name: /db-\d active/ })).toHaveCount(2);
+  await expect(page.getByRole("row", { name: /db-\d (active|stopped)/ })).toHaveCount(2);
 });
 
 test("a user sees the project's instances, quota and failures", async ({ page, open, cloud }) => {

@@ -7,12 +7,12 @@ import { count, counted } from "../../format";
 import { useLoad } from "../../live/load";
 import { href } from "../../router";
 import { Button } from "../../widgets/button";
-import { ask } from "../../widgets/dialog";
+import { ask, closeDialog } from "../../widgets/dialog";
 import { Check, Input } from "../../widgets/field";
 import { Await, Card, Empty } from "../../widgets/page";
 import { State } from "../../widgets/state";
 import { Table } from "../../widgets/table";
-import { evacuation, ruleOf } from "../instances/actions";
+import { applyToAll, evacuation, ruleOf } from "../instances/actions";
 
 export const serviceRule = ruleOf("os-services:update");
 
@@ -66,10 +66,16 @@ function evacuate(host: Host, ready: FailoverInstance[]) {
     body: (
       <p>
         They are built again on other hosts, with their volumes and addresses.{" "}
-        {losing > 0 && <strong>The local disks of {counted(losing, "instance")} are lost.</strong>}
+        {losing > 0 && (
+          <strong>{counted(losing, "instance")} will get blank local disks. The old ones stay on this host.</strong>
+        )}
       </p>
     ),
     change: () => combine(ready.map(({ id }) => evacuation(id))),
+    run: () => {
+      closeDialog(); // it would cover the button that cancels the rest
+      return applyToAll({ name: "Evacuate", change: ({ id }) => evacuation(id) }, ready);
+    },
   });
 }
 

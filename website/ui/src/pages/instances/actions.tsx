@@ -2,7 +2,7 @@
 
 import { type Change, combine, perform, type Words } from "../../api/change";
 import { compute } from "../../api/openstack";
-import { me } from "../../api/session";
+import { me, type Named } from "../../api/session";
 import type { Instance, InstanceRow } from "../../api/types";
 import { count, counted, words } from "../../format";
 import { dismiss, type Note, post, report } from "../../shell/notes";
@@ -11,6 +11,8 @@ import { CopyAs } from "../../widgets/copy";
 import { ask, closeDialog, tell } from "../../widgets/dialog";
 import { Uses } from "../../widgets/inventory";
 import { messageOf } from "../../widgets/page";
+import { State } from "../../widgets/state";
+import { Table } from "../../widgets/table";
 import { Reach } from "./reach";
 
 export type Target = Pick<InstanceRow, "id" | "name" | "project_id" | "state" | "task" | "locked" | "launched">;
@@ -151,26 +153,53 @@ const many = 5;
 /** The most instances in the text of "Copy as". */
 const maxCopied = 1000;
 
-/** Goes on after a failure, and reports the first. The user can cancel the requests that are not sent yet. */
-async function applyToAll(action: Action, targets: Target[]): Promise<unknown[]> {
+interface Result extends Named {
+  /** Why the request was refused, or "". */
+  failure: string;
+}
+
+/** Goes on after a failure, and returns each result. The user can cancel the requests that are not sent yet. */
+export async function applyToAll<T extends Named>(
+  action: { name: string; change: (target: T) => Change },
+  targets: T[],
+): Promise<Result[]> {
   const waiting = targets.toReversed();
-  const failures: string[] = [];
+  const results: Result[] = [];
   const cancel = () => report(`${action.name} cancelled for ${counted(waiting.splice(0).length, "instance")}.`, "off");
   const text = `${action.name} ${counted(targets.length, "instance")}`;
   const note: Note = { id: `${text} ${Date.now()}`, tone: "busy", text, cancel };
   post(note);
   const work = async () => {
     for (let target = waiting.pop(); target; target = waiting.pop()) {
-      const { name } = target;
-      await perform(action.change(target)).catch((error: unknown) => failures.push(`${name}: ${messageOf(error)}`));
+      const failure = await perform(action.change(target)).then(() => "", messageOf);
+      results.push({ id: target.id, name: target.name, failure });
     }
   };
   await Promise.all(Array.from({ length: parallel }, work));
   dismiss(note);
-  if (failures.length > 0)
-    report(`${action.name} failed for ${count(failures.length)} of ${count(targets.length)}. ${failures[0]}`);
-  return [];
+  const failed = results.filter(({ failure }) => failure);
+  if (failed.length > 0) {
+    const title = `${action.name} failed for ${count(failed.length)} of ${count(targets.length)}`;
+    tell(title, <Results rows={[...failed, ...results.filter(({ failure }) => !failure)]} />);
+  }
+  return results;
 }
+
+const Results = ({ rows }: { rows: Result[] }) => (
+  <Table
+    label="Results"
+    rows={rows}
+    empty={null}
+    columns={{
+      Name: ({ name }) => name,
+      Result: ({ failure }) => (
+        <State is="" tone={failure ? "bad" : "good"}>
+          {failure || "accepted"}
+        </State>
+      ),
+    }}
+  />
+);
 
 const copied = (action: Action, targets: Target[]) =>
   targets.length > maxCopied ? { requests: [] } : combine(targets.map(action.change));

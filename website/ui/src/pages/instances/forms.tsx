@@ -1,7 +1,7 @@
 // The actions on one instance that ask for something.
 
 import { operands, option } from "../../api/change";
-import { compute, defaultImage, flavors, images } from "../../api/openstack";
+import { compute, flavors, images } from "../../api/openstack";
 import { me } from "../../api/session";
 import type { Instance } from "../../api/types";
 import { go, href } from "../../router";
@@ -53,49 +53,59 @@ export const rebuilding = (id: string, imageRef: string) =>
 
 async function rebuild({ id, name, image_id }: Instance) {
   const options = (await images()).filter(({ status }) => status === "active");
+  const hint = "All data on the root disk and on ephemeral disks is lost.";
   ask({
     title: `Rebuild ${name}`,
     verb: "Rebuild",
     danger: true,
+    confirm: name.trim(),
     body: !me().services.image ? (
-      <Input
-        label="Image"
-        name="image"
-        hint="Its id in Glance. All data on the root disk is lost."
-        defaultValue={image_id}
-        required
-      />
+      <Input label="Image" name="image" hint={`Its id in Glance. ${hint}`} defaultValue={image_id} required />
     ) : (
-      <Select
-        label="Image"
-        name="image"
-        hint="All data on the root disk is lost."
-        options={options}
-        initial={defaultImage(options, image_id)?.id}
-      />
+      <Select label="Image" name="image" hint={hint} none="Choose an image" options={options} initial={image_id} />
     ),
+    mistake: (values) => !values.text("image") && "Choose an image.",
     change: (values) => rebuilding(id, values.text("image")),
   });
 }
 
-export const snapshot = ({ id, name }: Instance) =>
+/** Says which disks a snapshot lacks. That of an instance with a root volume refers to a snapshot of each volume. */
+const leftOut = ({ image_id }: Instance) =>
+  `It leaves out ephemeral disks${image_id ? " and volumes" : ""}. A backup has all disks.`;
+
+export function snapshot(instance: Instance) {
+  const { id, name } = instance;
   ask({
     title: `Take a snapshot of ${name}`,
     verb: "Take",
-    body: <Input label="Name" name="name" defaultValue={`${name}-${new Date().toISOString().slice(0, 10)}`} required />,
+    body: (
+      <Input
+        label="Name"
+        name="name"
+        defaultValue={`${name}-${new Date().toISOString().slice(0, 10)}`}
+        hint={leftOut(instance)}
+        required
+      />
+    ),
     change: (values) => {
       const to = values.text("name");
       return act(id, { createImage: { name: to } }, ["snapshot"], ["image", "create", `--name=${to}`], ...operands(to));
     },
     done: () => me().services.image && go(href("instances", id, "snapshots")),
   });
+}
 
 export const evacuate = ({ id, name }: { id: string; name: string }) =>
   ask({
     title: `Evacuate ${name}`,
     verb: "Evacuate",
     danger: true,
-    body: <p>It is built again on another host. Its local disks are lost; its volumes and addresses stay.</p>,
+    body: (
+      <p>
+        It is built again on another host. Its volumes and addresses stay. It gets blank local disks, and the old ones
+        stay in Kept disks.
+      </p>
+    ),
     change: () => evacuation(id),
   });
 

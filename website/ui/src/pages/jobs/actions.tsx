@@ -1,12 +1,13 @@
 import { type Change, option, type Words } from "../../api/change";
-import { get, query } from "../../api/http";
+import { get, query, send } from "../../api/http";
 import { put } from "../../api/rest";
-import type { Job, JobGroup, SlotLog } from "../../api/types";
+import type { Job, JobGroup, JobPlan, SlotLog } from "../../api/types";
 import { go, href } from "../../router";
 import { Button } from "../../widgets/button";
 import { ask, closeDialog, show } from "../../widgets/dialog";
 import { Check, Input, linesOf, pairsOf, TextArea } from "../../widgets/field";
 import { jobPath, otherProject } from "./parts";
+import { Plan } from "./plan";
 
 /** An action below a job, which has the same name as its command. words follow that name. */
 const action = (name: string, verb: string, body: unknown, words: Words): Change => ({
@@ -29,16 +30,29 @@ export const askOrder = ({ name, version }: Job, order: Order) =>
     verb: order,
     danger: order === "Fail",
     body: <p>{orders[order]}</p>,
-    change: () => action(name, order.toLowerCase(), undefined, [name]),
+    // With the version, the servers refuse the order if somebody has submitted another one since.
+    change: () => ({
+      requests: [put(`${jobPath(name)}/${order.toLowerCase()}${query({ version })}`)],
+      kilonova: [["job", order.toLowerCase(), name, `${version}`]],
+    }),
   });
 
-export const askRevert = ({ name }: Job, version: number) =>
+export async function askRevert({ name }: Job, version: number) {
+  const plan = await send<JobPlan>(put(`${jobPath(name)}/revert-plan`, { version }));
+  const { check_index } = plan;
   ask({
     title: `Revert ${name} to version ${version}?`,
     verb: "Revert",
-    body: <p>A copy of that version is deployed as a new one. The job then acts as you.</p>,
-    change: () => action(name, "revert", { version }, [name, `${version}`]),
+    danger: plan.groups?.some(({ losses }) => losses?.length),
+    body: (
+      <>
+        <p>A copy of that version is deployed as a new one. The job then acts as you.</p>
+        <Plan name={name} plan={plan} />
+      </>
+    ),
+    change: () => action(name, "revert", { version, check_index }, [`-check-index=${check_index}`, name, `${version}`]),
   });
+}
 
 export const askScale = ({ name }: Job, group: JobGroup) =>
   ask({
@@ -101,7 +115,10 @@ export function askStop(job: Job) {
     danger: true,
     body: (values) => (
       <>
-        <p>Its instances are deleted with their local disks. The slots keep their addresses and volumes.</p>
+        <p>
+          Its instances are deleted with their local disks. The slots keep their addresses and volumes, and root volumes
+          go to Kept disks.
+        </p>
         <Check label="Also delete the ports, the floating IPs and the job itself" name="purge" />
         {values.checked("purge") && <Check label="Also delete the volumes" name="volumes" />}
       </>

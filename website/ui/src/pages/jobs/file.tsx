@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { type Change, perform } from "../../api/change";
 import { ApiError, get, query, send } from "../../api/http";
 import { put } from "../../api/rest";
-import type { GroupPlan, JobPlan, JobSource, JobSpec, Problem } from "../../api/types";
+import type { JobPlan, JobSource, JobSpec, Problem } from "../../api/types";
 import { counted } from "../../format";
 import { useLoad } from "../../live/load";
 import { go, href, parameter } from "../../router";
@@ -11,9 +11,9 @@ import { Button } from "../../widgets/button";
 import { CopyAs } from "../../widgets/copy";
 import { linesOf, pairsOf, TextArea, Values } from "../../widgets/field";
 import { Await, Card, Empty, Failure, Page } from "../../widgets/page";
-import { Meter, State } from "../../widgets/state";
 import { TextOrFile } from "../../widgets/textfile";
-import { Differences, jobPath } from "./parts";
+import { jobPath } from "./parts";
+import { Plan } from "./plan";
 
 interface Source {
   text: string;
@@ -87,55 +87,6 @@ function Mistakes({ error }: { error: unknown }) {
         ))}
       </ul>
     </div>
-  );
-}
-
-function workOf(group: GroupPlan): string {
-  const work = {
-    "to create": group.create,
-    "to change in place": group.in_place,
-    "to resize": group.resize,
-    "to rebuild": group.rebuild,
-    "to replace": group.replace,
-    "to remove": group.remove,
-    extra: group.extra,
-    drifted: group.drifted,
-  };
-  const some = Object.entries(work).filter(([, n]) => n > 0);
-  return some.map(([what, n]) => `${n} ${what}`).join(", ") || "no instance changes";
-}
-
-function Plan({ name, plan }: Planned) {
-  const unfit = plan.partial ? "The time ran out before all had a host" : "It does not fit";
-  return (
-    <>
-      <p>
-        <strong>{name}</strong>{" "}
-        <State is="" tone={plan.fits ? "good" : "warn"}>
-          {plan.fits ? (plan.changed ? "All fit" : "Nothing changes") : unfit}
-        </State>
-      </p>
-      <Differences changes={plan.changes ?? []} />
-      <ul>
-        {(plan.groups ?? []).map((group) => (
-          <li key={group.name}>
-            <strong>{group.name}:</strong> {workOf(group)}
-            {group.unplaced > 0 && `; no room for ${group.unplaced}: ${group.reason}`}
-            {group.losses?.map((loss) => (
-              <p key={loss}>{loss}</p>
-            ))}
-            <small class="aside">
-              {Object.entries(group.hosts ?? {})
-                .slice(0, 10)
-                .map(([host, n]) => `${host} ×${n}`)
-                .join(", ")}
-            </small>
-          </li>
-        ))}
-      </ul>
-      {plan.quota_error && <p class="notice bad">{plan.quota_error}</p>}
-      <Meter label="Instances of the project at the peak" used={plan.peak_instances} limit={plan.instance_quota} />
-    </>
   );
 }
 

@@ -43,7 +43,7 @@ type Options struct {
 	Regions     Regions // needed in a federation, and to found one
 	// SimulationTime is how long a simulation may run; 0 is 30 s.
 	SimulationTime time.Duration
-	Now            func() time.Time // time in commands; nil is time.Now
+	Now            func() time.Time // time in commands; nil is the server's guarded clock
 }
 
 // VPN has the names or ids of the image and the flavor for the VPNs of projects.
@@ -59,9 +59,6 @@ func (o Options) WithDefaults() Options {
 	}
 	if o.SimulationTime <= 0 {
 		o.SimulationTime = 30 * time.Second
-	}
-	if o.Now == nil {
-		o.Now = time.Now
 	}
 	return o
 }

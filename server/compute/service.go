@@ -1,6 +1,7 @@
 package compute
 
 import (
+	"time"
 	"context"
 
 	"golang.org/x/sync/singleflight"
@@ -29,6 +30,9 @@ type Service struct {
 // New returns the service of a cluster. A service that is nil in the other services does not exist
 // in the cloud.
 func New(core nomadlike.Core, o Options, others Services) *Service {
+	if o.Now == nil { // the days for which a repair keeps disks count from the time in a command
+		o.Now = func() time.Time { return core.WallClock().Stamp() }
+	}
 	o = o.WithDefaults()
 	if o.Images == nil {
 		o.Images = ClusterImages(image.New(core, image.Options{}))

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -128,15 +129,14 @@ func keepRepaired(tx *state.Txn, ins *instances.Instance, now structs.Time) (hos
 // thinOut bounds what the repairs of a slot leave behind. The oldest disks have the data from before the trouble, and
 // the newest show its last form. The records between them are removed.
 func thinOut(tx *state.Txn, slot *jobs.Slot) {
-	var ids []structs.InstanceID // oldest first
-	var orphans []*instances.Orphan
-	for o := range instances.ProjectKeptOrphans(tx, slot.ProjectID) {
-		if o.Kept.Job == slot.Job && o.Kept.Name == slot.Name() && o.Kept.Until != 0 && !o.Remove {
-			ids, orphans = append(ids, o.Guest.InstanceID), append(orphans, o)
-		}
+	expires := func(o *instances.Orphan) bool {
+		return o.Kept.Job == slot.Job && o.Kept.Name == slot.Name() && o.Kept.Until != 0 && !o.Remove
 	}
+	// The log gives the order, because a clock may have been wrong.
+	orphans := slices.SortedStableFunc(state.Where(instances.ProjectKeptOrphans(tx, slot.ProjectID), expires),
+		func(a, b *instances.Orphan) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
 	for _, o := range orphans {
-		between := o.Guest.InstanceID != ids[0] && o.Guest.InstanceID != slot.InstanceID
+		between := o.Guest.InstanceID != orphans[0].Guest.InstanceID && o.Guest.InstanceID != slot.InstanceID
 		if between && !volumes.ReadsKept(tx, o.Kept.ID) {
 			removeOrphan(tx, o)
 		}

@@ -1587,26 +1587,6 @@ export interface ParsedJob {
   job: JobSpec;
 }
 
-/** KeptState is a state that a restore has replaced. The servers keep it until it is deleted. */
-export interface KeptState {
-  id: string;
-  saved_at: Time;
-  instances: number;
-  size_bytes: number;
-}
-
-/** UnknownData is data that the state does not name, as after the restore of an older state. */
-export interface UnknownData {
-  id: string;
-  /** images, objects or volume */
-  kind: string;
-  /** Place is a server, an image store, or a host's volume store. */
-  place: string;
-  /** 1 for a volume */
-  files: number;
-  size_bytes: number;
-}
-
 /** KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a root volume. */
 export interface KeptDisk {
   /** of a root volume, the id of the volume */
@@ -1662,6 +1642,26 @@ export interface DiskLoss {
   /** evacuation or repair */
   cause: string;
   lost_at: Time;
+}
+
+/** KeptState is a state that a restore has replaced. The servers keep it until it is deleted. */
+export interface KeptState {
+  id: string;
+  saved_at: Time;
+  instances: number;
+  size_bytes: number;
+}
+
+/** UnknownData is data that the state does not name, as after the restore of an older state. */
+export interface UnknownData {
+  id: string;
+  /** images, objects or volume */
+  kind: string;
+  /** Place is a server, an image store, or a host's volume store. */
+  place: string;
+  /** 1 for a volume */
+  files: number;
+  size_bytes: number;
 }
 
 /** JoinTokenRequest describes a new join token. */

@@ -236,7 +236,7 @@ func (c *Client) ScaleJob(ctx context.Context, name string, request ScaleRequest
 // RevertRequest names the version to go back to; 0 is the newest stable one before the present one.
 type RevertRequest struct {
 	Version uint64 `json:"version,omitempty"`
-	// CheckIndex is that of the revert's JobPlan. With it, the revert fails with status 409 if the job has changed since.
+	// CheckIndex is that of the revert's JobPlan. With it, the revert gets status 409 if the job has changed.
 	CheckIndex string `json:"check_index,omitempty"`
 }
 

@@ -101,8 +101,8 @@ func (h *Host) reportSoon(o instances.Outcome) { h.out.putSoon(o) }
 func (h *Host) observe(s instances.InstanceSync) {
 	s.LeaseEnded = s.Power == instances.PowerShutdown &&
 		(s.Reason == driver.ReasonLeaseEnded || h.lease.mayHaveStopped(s.InstanceID))
-	s.Cut = s.Power == instances.PowerShutdown && (s.Reason == driver.ReasonPowerCut || h.lease.isStopped(s.InstanceID) ||
-		h.shutsDown())
+	s.Cut = s.Power == instances.PowerShutdown &&
+		(s.Reason == driver.ReasonPowerCut || h.lease.isStopped(s.InstanceID) || h.shutsDown())
 	h.out.put(s)
 }
 

@@ -96,8 +96,10 @@ func (u *user) tendData() {
 	switch n := rand.N(20); {
 	case n == 0 && len(kept) > 0:
 		o := pick(kept...)
-		_ = propose(u, s, fmt.Sprintf("delete the disks of %s on %s", o.Guest.InstanceID, o.HostID), commands.KeptRemove,
-			func(structs.Time) *commands.KeptRemoveRequest { return &commands.KeptRemoveRequest{ID: o.Kept.ID} })
+		_ = propose(u, s, fmt.Sprintf("delete the disks of %s on %s", o.Guest.InstanceID, o.HostID),
+			commands.KeptRemove, func(structs.Time) *commands.KeptRemoveRequest {
+				return &commands.KeptRemoveRequest{ID: o.Kept.ID}
+			})
 	case n == 1 && len(losses) > 0:
 		l := pick(losses...)
 		_ = propose(u, s, "acknowledge the loss of "+string(l.InstanceID), commands.LossAcknowledge,

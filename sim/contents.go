@@ -76,7 +76,8 @@ func (c *contents) noteChange(before state.Reader, index uint64, change state.Ch
 }
 
 func (c *contents) replace(lost *replacedContent) {
-	if lost.content = c.current[lost.instance]; lost.content == "" {
+	lost.content = c.current[lost.instance]
+	if lost.content == "" {
 		return
 	}
 	var older, olderLoss bool

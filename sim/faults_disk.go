@@ -24,7 +24,8 @@ func (f *injection) badDisk() {
 // fullHosts fills the disks of one client's hosts, or of all hosts. Every call that makes a disk fails, and deletions
 // still work.
 func (f *injection) fullHosts() {
-	clients, d, script := f.clients, f.duration(), normalScript()
+	clients, d := f.clients, f.duration()
+	script := normalScript()
 	if f.random.IntN(2) == 0 {
 		clients = clients[f.random.IntN(len(clients)):][:1]
 	}

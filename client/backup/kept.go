@@ -38,7 +38,8 @@ func (m *Mover) keptSession(ctx, lifetime context.Context, req *backups.SessionR
 		return found.(*session), nil
 	}
 	g := req.Kept
-	spec := &driver.InstanceSpec{RootGiB: g.RootGiB, ExtraSpecs: g.ExtraSpecs, ImageProperties: g.ImageProps, Key: g.Key}
+	spec := &driver.InstanceSpec{RootGiB: g.RootGiB, ExtraSpecs: g.ExtraSpecs, ImageProperties: g.ImageProps,
+		Key: g.Key}
 	spec.InstanceRef = driver.InstanceRef{InstanceID: string(g.InstanceID), OperationID: string(req.OperationID),
 		Generation: g.Generation}
 	for _, gib := range g.EphemeralGiB {
@@ -78,7 +79,8 @@ func (m *Mover) FillFromKept(ctx context.Context, work backups.Work, export Expo
 			defer progress()
 			reply := &backups.SessionReply{}
 			if _, has := filled[c.index]; has {
-				reply, err = m.servers.Kept(ctx, &backups.KeptRequest{Work: work, Verb: backups.VerbRead, Index: c.index})
+				reply, err = m.servers.Kept(ctx,
+					&backups.KeptRequest{Work: work, Verb: backups.VerbRead, Index: c.index})
 			}
 			if err != nil {
 				return err

@@ -53,7 +53,7 @@ func checkNesting(tokens hclsyntax.Tokens, _ hcl.Diagnostics) hcl.Diagnostics {
 		}
 		switch {
 		case depth > maxNesting:
-			return hcl.Diagnostics{mistake(t.Range, "brackets are nested too deeply (want at most %d levels)", maxNesting)}
+			return hcl.Diagnostics{mistake(t.Range, "brackets are nested too deeply (want at most %d)", maxNesting)}
 		case count > maxOperators:
 			return hcl.Diagnostics{mistake(t.Range, "too many operators (want at most %d in a file)", maxOperators)}
 		}

@@ -68,9 +68,18 @@ func (d *Driver) Create(ctx context.Context, spec *driver.InstanceSpec) (*driver
 	if err == nil && h.inherits(spec) {
 		// A guest that had files has left nothing in the pool. After an error the cluster keeps the old guest.
 		left, _ := h.storage.pool.leftBy(ctx, spec.InstanceID, spec.LostHostID)
-		status.Inherited = len(left) > 0
+		status.Inherited = hasAllDisks(spec, left)
 	}
 	return status, err
+}
+
+// hasAllDisks reports whether there is an image for each local disk of a guest.
+func hasAllDisks(spec *driver.InstanceSpec, images map[domain.Role]string) bool {
+	roles := exportedRoles[:min(1+len(spec.Ephemerals()), len(exportedRoles))]
+	if spec.RootVolume() != nil {
+		roles = roles[1:]
+	}
+	return len(images) > 0 && !slices.ContainsFunc(roles, func(role domain.Role) bool { return images[role] == "" })
 }
 
 // build makes the disks of a new system, with a root disk of size bytes, and defines its guest.

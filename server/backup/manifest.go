@@ -16,11 +16,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/compute"
 )
 
-// The names of local disks, as package driver has them.
-const rootDisk = "root"
-
-var ephemeralDisks = []string{"ephemeral0", "ephemeral1"}
-
 // disksOf returns the disks of an instance, the root disk first. Their sizes are those of the
 // records, which a local disk may exceed. Swap and config drive are left out, because hosts make them anew.
 func disksOf(rd state.Reader, ins *instances.Instance) (disks []target.Disk) {
@@ -29,11 +24,11 @@ func disksOf(rd state.Reader, ins *instances.Instance) (disks []target.Disk) {
 			Encrypted: ins.Encrypted()})
 	}
 	if !ins.Flavor.RootOnVolume {
-		local(rootDisk, cmp.Or(ins.Flavor.RootGiB, ins.ImageMinDisk), 0)
+		local(backups.RootDisk, cmp.Or(ins.Flavor.RootGiB, ins.ImageMinDisk), 0)
 		disks[0].Device = ins.LocalRootDevice()
 	}
 	for i, d := range ins.EphemeralDisks() {
-		local(ephemeralDisks[i], d.GiB, -1)
+		local(backups.EphemeralDisks[i], d.GiB, -1)
 	}
 	for _, guest := range volumes.GuestDisks(rd, ins.ID, "") {
 		d := volumeDisk(rd, volumes.DiskOf(rd, ins.ID, guest.VolumeID))

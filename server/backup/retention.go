@@ -90,7 +90,12 @@ func KeptForLoss(rd state.Reader, k backups.Key) map[structs.InstanceBackupID]*i
 
 // lastBefore returns the first available backup that has begun before a loss, or nil.
 func lastBefore(all iter.Seq[*backups.Backup], loss *instances.DiskLoss) *backups.Backup {
-	return newest(state.Where(all, func(b *backups.Backup) bool { return !b.BegunAfter(loss.Index) }))
+	return newest(state.Where(all, func(b *backups.Backup) bool {
+		if b.Sequence == 0 && loss.Index < loss.CreateIndex { // both are from before the upgrade to format 19
+			return b.CreateIndex < loss.Index
+		}
+		return !b.BegunAfter(loss.Index)
+	}))
 }
 
 // Misdated reports whether a backup has a date in the future.

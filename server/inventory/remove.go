@@ -67,7 +67,8 @@ func (p *purge) keptDisk(o *instances.Orphan) error {
 }
 
 func (p *purge) diskLoss(l *instances.DiskLoss) error {
-	return propose(p, commands.LossAcknowledge, &commands.LossAcknowledgeRequest{InstanceID: l.InstanceID, Index: l.Index})
+	return propose(p, commands.LossAcknowledge,
+		&commands.LossAcknowledgeRequest{InstanceID: l.InstanceID, Index: l.Index})
 }
 
 func (p *purge) keptRoot(mark *volumes.KeptRoot) error {

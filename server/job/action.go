@@ -97,8 +97,17 @@ func (st *step) group(rd state.Reader) *jobs.Group {
 	return jobs.GetVersion(rd, st.slot.Key, st.version).Group(st.slot.Group)
 }
 
+// replacesForResize reports whether the instance of a slot is replaced only because it cannot get its new flavor.
+func replacesForResize(rd state.Reader, slot *jobs.Slot) bool {
+	ins := instances.GetInstance(rd, slot.InstanceID)
+	return slot.Task == jobs.TaskReplace && ins != nil &&
+		compare(rd, jobs.Get(rd, slot.Key), slot, ins, slot.Spec(rd)).class() == jobs.Resize
+}
+
 func (s *Service) call(ctx context.Context, caller policy.Caller, rd state.Reader, st *step) (err error) {
-	ctx = compute.InSlot(ctx, st.ref())
+	ref := st.ref()
+	ref.ForResize = st.action == remove && replacesForResize(rd, st.slot)
+	ctx = compute.InSlot(ctx, ref)
 	switch id := st.slot.InstanceID; st.action {
 	case create:
 		return s.create(ctx, caller, rd, st)

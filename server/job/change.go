@@ -87,7 +87,8 @@ func (s *Service) prepareRevert(ctx context.Context, caller policy.Caller, rd st
 	}
 	switch {
 	case to == nil && number == 0:
-		return nil, conflict("job %s has no earlier version that was deployed: name one of `kilonova job history`", name)
+		return nil, conflict("job %s has no earlier version that was deployed: name one of `kilonova job history`",
+			name)
 	case to == nil:
 		return nil, structs.Errorf(structs.KindNotFound, "job %s has no version %d", name, number)
 	}

@@ -244,7 +244,8 @@ func TestFailureWithoutRevertKeepsTheVersions(t *testing.T) {
 		c.wait()
 		c.requireDeployed(3, 3)
 		require.Equal(t, structs.UserID("bob"), c.job().Owner.UserID)
-		require.Equal(t, structs.KindNotFound, structs.KindOf(c.Revert(c.ctx, bob, "shop", api.RevertRequest{Version: 9})))
+		require.Equal(t, structs.KindNotFound,
+			structs.KindOf(c.Revert(c.ctx, bob, "shop", api.RevertRequest{Version: 9})))
 	})
 }
 

@@ -108,6 +108,36 @@ func TestReplacementThatAUserAsksForKeepsNoLocalDisks(t *testing.T) {
 	})
 }
 
+func TestReplacementAfterAFailedResizeKeepsTheLocalDisks(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		spec := shopOf(1)
+		c.run(spec)
+		old := c.instance(0).ID
+		c.fail = func(op *instances.Operation) string {
+			return map[bool]string{true: "no"}[op.Kind == instances.OpResize && op.Status == instances.OpRunning]
+		}
+		spec.Groups[0].Flavor = "m1.large"
+		c.run(spec)
+		c.pass(5 * time.Minute)
+		require.NotEqual(t, old, c.instance(0).ID)
+		require.Equal(t, []structs.InstanceID{old}, c.keptInstances())
+		require.Len(t, c.losses(), 1)
+	})
+}
+
+func TestRepairsLeaveTheDisksOfAPurgedJobWithTheSameName(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		var broken []structs.InstanceID
+		for range 2 {
+			c.run(replacedAtOnce(0))
+			broken = append(broken, c.breakSlot(), c.breakSlot())
+			require.NoError(t, c.Stop(c.ctx, alice, "shop", api.StopOptions{Purge: true}))
+			c.pass(time.Minute)
+		}
+		require.Equal(t, broken, c.keptInstances())
+	})
+}
+
 func TestHostOfTheLastReleaseIsNotAskedToKeepDisks(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.run(replacedAtOnce(0))

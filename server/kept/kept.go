@@ -22,7 +22,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
-	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
 
@@ -112,7 +111,7 @@ func viewOrphan(rd state.Reader, o *instances.Orphan, admin bool) api.KeptDisk {
 func viewRoot(rd state.Reader, root *volumes.KeptRoot) api.KeptDisk {
 	v := api.KeptDisk{ID: string(root.VolumeID), Kind: "volume", ProjectID: string(root.ProjectID),
 		InstanceID: string(root.InstanceID), Name: root.Slot, Job: root.Job, Cause: root.Cause,
-		Disks: []string{driver.RootDisk}, SizeGiB: root.SizeGiB, Status: "available", KeptAt: stamp(root.At)}
+		Disks: []string{backups.RootDisk}, SizeGiB: root.SizeGiB, Status: "available", KeptAt: stamp(root.At)}
 	if own := volumes.GetVolume(rd, root.VolumeID); own != nil && !own.Reachable(rd) {
 		v.Status = "unreachable"
 	}
@@ -130,10 +129,10 @@ func stamp(t structs.Time) api.Time {
 func diskNames(k *instances.Kept) []string {
 	names := []string{}
 	if !k.Flavor.RootOnVolume {
-		names = append(names, driver.RootDisk)
+		names = append(names, backups.RootDisk)
 	}
 	for i := range k.Ephemerals {
-		names = append(names, driver.EphemeralDiskName(i))
+		names = append(names, backups.EphemeralDisks[i])
 	}
 	return names
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
-	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 	"github.com/kilonova-cloud/kilonova/server/volume"
 )
@@ -54,7 +53,7 @@ func (s *Service) Restore(ctx context.Context, caller policy.Caller, storage *vo
 
 func (s *Service) releaseRoot(ctx context.Context, f found, req api.KeptDiskRestoreRequest) error {
 	switch {
-	case req.VolumeType != "" || (req.Disk != "" && req.Disk != driver.RootDisk):
+	case req.VolumeType != "" || (req.Disk != "" && req.Disk != backups.RootDisk):
 		return invalid("a kept root volume keeps its type, and is its only disk: name neither")
 	case req.Name != "" && volumes.GetVolume(f.rd, f.root.VolumeID) == nil:
 		return invalid("cannot rename a volume of an external Block Storage service: restore it without a name")
@@ -96,7 +95,7 @@ func (s *Service) copyToVolume(ctx context.Context, caller policy.Caller, storag
 		return "", invalid("the disks of %s are encrypted: name an encrypted volume type", k.Name)
 	}
 	spec.Saved = &volumes.SavedDisk{KeptID: k.ID, Index: index}
-	if name == driver.RootDisk {
+	if name == backups.RootDisk {
 		spec.Attributes.Bootable, spec.Attributes.ImageMetadata = true, k.ImageProps
 	}
 	v, err := volumes.VolumeCreate.Propose(ctx, s.core, &volumes.CreateRequest{Spec: *volume.Fresh(*spec),

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/maintenance"
@@ -92,6 +93,13 @@ func ofOrphans(rd state.Reader, _ structs.Time) (all []problem) {
 	for host, n := range orphans {
 		all = append(all, problem{key: key{hostOrphans, "", host}, next: command("host orphans", host),
 			what: fmt.Sprintf("Host %s has %s that no instance accounts for", host, counted(n, "guest"))})
+	}
+	for o := range instances.KeptOrphans(rd) {
+		h := instances.GetHost(rd, o.HostID)
+		if h.Reachable() && h.Format < fsm.FormatKeeping && o.Guest.Power == instances.PowerRunning && !o.Remove {
+			all = append(all, problem{key: key{hostOrphans, "", h.Name}, next: command("host orphans", h.Name),
+				what: "Host " + h.Name + " still runs a guest that was replaced, and stops it only after its upgrade"})
+		}
 	}
 	return all
 }

@@ -49,3 +49,9 @@ type SessionReply struct {
 // ErrSessionEnded refuses a request for a session that is not open.
 var ErrSessionEnded = structs.Errorf(structs.KindConflict, "the session has ended, because its host has closed the "+
 	"disks")
+
+// RootDisk is the name of the local root disk, as package driver has it.
+const RootDisk = "root"
+
+// EphemeralDisks are the names of the other local disks.
+var EphemeralDisks = []string{"ephemeral0", "ephemeral1"}

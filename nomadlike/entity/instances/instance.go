@@ -318,6 +318,8 @@ type SlotRef struct {
 	Index   int    `codec:"i"`
 	IfIndex uint64 `codec:"ifx"`         // the slot's Revision on which the proposer decided
 	Version uint64 `codec:"v,omitempty"` // of the job, which the slot gets
+	// ForResize marks the deletion of an instance that cannot be resized. No user has asked to erase its disks.
+	ForResize bool `codec:"rs,omitempty" since:"19,drop"`
 }
 
 // InstanceConnectedCreateRequest creates instances as InstanceCreateRequest does, and connects them

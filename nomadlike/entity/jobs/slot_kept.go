@@ -23,9 +23,14 @@ func (s *Slot) lasting(r state.Reader) bool {
 	return s.Run == 0 && !s.Temporary && settings.Reached(r, fsm.FormatKeeping) && !oldfault.On(oldfault.RepairErases)
 }
 
-// InRepair reports whether the slot's instance is replaced because it has failed, so that its local disks are kept.
+// InRepair reports whether the slot's instance is replaced because it has failed.
 func (s *Slot) InRepair(r state.Reader) bool {
 	return s.Task == TaskReplace && s.Repairs > 0 && s.lasting(r)
+}
+
+// KeepsLocalDisks reports whether the local disks stay when the slot's instance is deleted. ref may be nil.
+func (s *Slot) KeepsLocalDisks(r state.Reader, ref *instances.SlotRef) bool {
+	return s.InRepair(r) || (ref != nil && ref.ForResize && s.lasting(r))
 }
 
 // KeptRoots returns the kept root volumes of the slot's earlier instances.

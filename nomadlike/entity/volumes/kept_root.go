@@ -39,7 +39,8 @@ func KeptRoots(r state.Reader, scope ...string) iter.Seq[*KeptRoot] {
 
 // KeepRoot takes the root volume from an instance that is being deleted, and marks it instead of deleting it.
 func KeepRoot(tx *state.Txn, root *Attachment, mark KeptRoot) {
-	mark.VolumeID, mark.InstanceID, mark.SizeGiB = root.VolumeID, root.InstanceID, root.Disk.SizeGiB
+	mark.VolumeID, mark.SizeGiB = root.VolumeID, root.Disk.SizeGiB
+	mark.InstanceID = root.InstanceID
 	RemoveDisk(tx, root, false, mark.At)
 	if !root.External {
 		v, err := edit(tx, root.VolumeID)

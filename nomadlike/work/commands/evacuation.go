@@ -40,7 +40,8 @@ func confirmsFirst(r state.Reader, ins *instances.Instance) bool {
 func confirmForEvacuation(tx *state.Txn, ins *instances.Instance,
 	r *instances.OperationCreateRequest) (structs.OperationID, error) {
 	op := r.Operation
-	op.Kind, op.Args.PriorVM, op.Args.ThenEvacuate = instances.OpConfirmResize, ins.VM, true
+	op.Kind = instances.OpConfirmResize
+	op.Args.PriorVM, op.Args.ThenEvacuate = ins.VM, true
 	if err := prepareEnd(tx, ins, &op, r.Now); err != nil {
 		return "", err
 	}

@@ -69,8 +69,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 	}
 	if t.FromDown && confirmsFirst(tx, ins) {
 		return confirmForEvacuation(tx, ins, r)
-	}
-	if t.FromDown {
+	} else if t.FromDown {
 		ins = withoutPause(tx, ins)
 	}
 	if err := cmp.Or(checkReady(tx, ins, t), keepEncrypted(tx, ins, t, r)); err != nil {
@@ -119,17 +118,25 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 		}
 	}
 	if r.Image != nil {
-		if images.GetImage(tx, r.Image.ID) != nil {
-			return "", structs.Errorf(structs.KindConflict, "Image ID %s already exists!", r.Image.ID)
-		}
-		if err := images.WithinImageLimits(r.Image.ProjectID, images.GetImageUsage(tx, r.Image.ProjectID),
-			r.ImageLimits, images.Made); err != nil && !r.Image.External {
+		if err := addImage(tx, r); err != nil {
 			return "", err
 		}
-		images.PutImageWithKey(tx, r.Image, r.ImageKey)
 	}
 	postponedTable.Delete(tx, string(ins.ID))
 	return begin(tx, ins, r.Operation, r.Now)
+}
+
+// addImage adds the record of the image that an operation makes.
+func addImage(tx *state.Txn, r *instances.OperationCreateRequest) error {
+	if images.GetImage(tx, r.Image.ID) != nil {
+		return structs.Errorf(structs.KindConflict, "Image ID %s already exists!", r.Image.ID)
+	}
+	if err := images.WithinImageLimits(r.Image.ProjectID, images.GetImageUsage(tx, r.Image.ProjectID),
+		r.ImageLimits, images.Made); err != nil && !r.Image.External {
+		return err
+	}
+	images.PutImageWithKey(tx, r.Image, r.ImageKey)
+	return nil
 }
 
 // protectGuests refuses an operation that could start a second guest or replace a newer one. It may
@@ -339,7 +346,7 @@ func beginDelete(tx *state.Txn, ins *instances.Instance,
 	supersede(tx, ins, "superseded by delete "+string(r.Operation.ID), r.Now)
 	r.Operation.Args.PriorVM, r.Operation.SourceID = ins.VM, otherHost(tx, ins)
 	ins = ins.Copy()
-	keepers, err := keepRepaired(tx, ins, r.Now)
+	keepers, err := keepRepaired(tx, ins, r.Slot, r.Now)
 	if err != nil {
 		return "", err
 	}

@@ -22,14 +22,27 @@ import (
 
 func init() { settings.OnFormat(fsm.FormatKeeping, keepEarlierEvacuations) }
 
-// keepEarlierEvacuations keeps the guests on hosts that have not returned since an evacuation under an older format.
+// keepEarlierEvacuations applies the rule to evacuations that have begun under an older format: those that still run,
+// and those whose hosts have not returned.
 func keepEarlierEvacuations(tx *state.Txn) {
+	for _, op := range slices.Collect(instances.ActiveOperations(tx)) {
+		ins := instances.GetInstance(tx, op.InstanceID)
+		if op.Kind == instances.OpEvacuate && ins != nil {
+			op = op.Copy()
+			op.Args.KeepDisks = ins.HasDataOnHost()
+			instances.PutOperation(tx, op)
+		}
+	}
 	for _, m := range slices.Collect(instances.Migrations(tx)) {
-		ins := instances.GetInstance(tx, m.InstanceID)
+		ins, h := instances.GetInstance(tx, m.InstanceID), instances.GetHost(tx, m.SourceID)
 		waits := m.Type == instances.MigrationEvacuation && m.Status == instances.MigrationDone
-		if waits && ins != nil && !ins.Deleted() && ins.HasDataOnHost() &&
-			instances.GetClaim(tx, ins.ID, m.SourceID) == nil && instances.GetOrphan(tx, ins.ID, m.SourceID) == nil {
-			keepGuest(tx, ins, m.SourceID, 0, instances.CauseEvacuation, m.UpdatedAt)
+		if !waits || ins == nil || ins.Deleted() || !ins.HasDataOnHost() ||
+			instances.GetClaim(tx, ins.ID, m.SourceID) != nil || instances.GetOrphan(tx, ins.ID, m.SourceID) != nil {
+			continue
+		}
+		keepGuest(tx, ins, m.SourceID, 0, instances.CauseEvacuation, m.UpdatedAt)
+		if h == nil || !h.KeepsDisksOf(ins) {
+			recordLoss(tx, ins, instances.CauseEvacuation, m.CreateIndex, m.UpdatedAt)
 		}
 	}
 }
@@ -55,7 +68,7 @@ func keepEvacuated(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 	}
 	keepGuest(tx, ins, op.SourceID, generation, instances.CauseEvacuation, now)
 	keepOrphansOfMoves(tx, ins, instances.CauseEvacuation, now)
-	recordLoss(tx, ins, instances.CauseEvacuation, now)
+	recordLoss(tx, ins, instances.CauseEvacuation, tx.Index(), now)
 }
 
 // keepOrphansOfMoves keeps the guests that failed moves have left. A guest with blank disks is not their successor.
@@ -87,9 +100,9 @@ func keepGuest(tx *state.Txn, ins *instances.Instance, host structs.HostID, gene
 	lookOver(tx, host)
 }
 
-// recordLoss tells the owner that an instance has lost its disks.
-func recordLoss(tx *state.Txn, ins *instances.Instance, cause instances.Cause, now structs.Time) {
-	loss := &instances.DiskLoss{InstanceID: ins.ID, Index: tx.Index(), ProjectID: ins.ProjectID, Name: ins.Name,
+// recordLoss tells the owner that an instance has lost its disks at an index of the log.
+func recordLoss(tx *state.Txn, ins *instances.Instance, cause instances.Cause, index uint64, now structs.Time) {
+	loss := &instances.DiskLoss{InstanceID: ins.ID, Index: index, ProjectID: ins.ProjectID, Name: ins.Name,
 		Cause: cause, At: now}
 	if slot := jobs.SlotOf(tx, ins.ID); slot != nil {
 		loss.Name, loss.Job = slot.Name(), slot.Job
@@ -97,11 +110,13 @@ func recordLoss(tx *state.Txn, ins *instances.Instance, cause instances.Cause, n
 	instances.PutDiskLoss(tx, loss)
 }
 
-// keepRepaired is part of the deletion of an instance. If a job replaces the instance because it has failed, it records
-// the loss, keeps the guests that have local data, and returns their hosts. These must yet stop the guests.
-func keepRepaired(tx *state.Txn, ins *instances.Instance, now structs.Time) (hosts []structs.HostID, err error) {
+// keepRepaired is part of the deletion of an instance. If a job replaces the instance because it or its resize has
+// failed, it records the loss, keeps the guests that have local data, and returns their hosts. These must yet stop the
+// guests. ref is nil if a user deletes the instance.
+func keepRepaired(tx *state.Txn, ins *instances.Instance, ref *instances.SlotRef,
+	now structs.Time) (hosts []structs.HostID, err error) {
 	slot := jobs.SlotOf(tx, ins.ID)
-	if slot == nil || !slot.InRepair(tx) || ins.LaunchedAt.IsZero() {
+	if slot == nil || !slot.KeepsLocalDisks(tx, ref) || ins.LaunchedAt.IsZero() {
 		return nil, nil
 	}
 	if ins.HasDataOnHost() && instances.GetHost(tx, ins.HostID) != nil {
@@ -121,7 +136,7 @@ func keepRepaired(tx *state.Txn, ins *instances.Instance, now structs.Time) (hos
 	if len(hosts) > 0 {
 		keepOrphansOfMoves(tx, ins, instances.CauseRepair, now)
 	}
-	recordLoss(tx, ins, instances.CauseRepair, now)
+	recordLoss(tx, ins, instances.CauseRepair, tx.Index(), now)
 	thinOut(tx, slot)
 	return hosts, nil
 }
@@ -129,8 +144,12 @@ func keepRepaired(tx *state.Txn, ins *instances.Instance, now structs.Time) (hos
 // thinOut bounds what the repairs of a slot leave behind. The oldest disks have the data from before the trouble, and
 // the newest show its last form. The records between them are removed.
 func thinOut(tx *state.Txn, slot *jobs.Slot) {
+	// A purged job may have had the same name.
+	ofSlot := func(job, name string, m structs.Meta) bool {
+		return job == slot.Job && name == slot.Name() && m.CreateIndex > jobs.Get(tx, slot.Key).CreateIndex
+	}
 	expires := func(o *instances.Orphan) bool {
-		return o.Kept.Job == slot.Job && o.Kept.Name == slot.Name() && o.Kept.Until != 0 && !o.Remove
+		return ofSlot(o.Kept.Job, o.Kept.Name, o.Meta) && o.Kept.Until != 0 && !o.Remove
 	}
 	// The log gives the order, because a clock may have been wrong.
 	orphans := slices.SortedStableFunc(state.Where(instances.ProjectKeptOrphans(tx, slot.ProjectID), expires),
@@ -143,7 +162,7 @@ func thinOut(tx *state.Txn, slot *jobs.Slot) {
 	}
 	losses := slices.Collect(state.Where(instances.ProjectDiskLosses(tx, slot.ProjectID),
 		func(l *instances.DiskLoss) bool {
-			return l.Job == slot.Job && l.Name == slot.Name() && l.Cause == instances.CauseRepair
+			return ofSlot(l.Job, l.Name, l.Meta) && l.Cause == instances.CauseRepair
 		}))
 	for i := 1; i < len(losses)-1; i++ {
 		instances.DeleteDiskLoss(tx, losses[i])

@@ -128,6 +128,7 @@ func TestUpgradeKeepsTheDisksOfEarlierEvacuations(t *testing.T) {
 	commit(w, settings.FormatRaise, &settings.FormatRaiseRequest{Format: fsm.FormatKeeping})
 	w.backAll()
 	require.Contains(t, w.hosts[firstHost].guests, ids[0])
+	require.Len(t, w.losses(), 1)
 	w.check()
 }
 

@@ -327,7 +327,8 @@ func (w *world) back(name string) {
 		}
 	}
 	for o := range instances.KeptOrphansOnHost(r, h.ID) {
-		syncs = append(syncs, instances.InstanceSync{InstanceID: o.Guest.InstanceID, Kept: !o.Remove, CleanedUp: o.Remove})
+		syncs = append(syncs, instances.InstanceSync{InstanceID: o.Guest.InstanceID, Kept: !o.Remove,
+			CleanedUp: o.Remove})
 	}
 	_, err := commands.InstanceSync.Propose(context.Background(), w, &instances.InstanceSyncRequest{
 		HostID: h.ID, Epoch: h.Epoch, Syncs: syncs, Now: w.now})

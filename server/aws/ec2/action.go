@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -224,6 +225,9 @@ func (a *action) serve(o *Options, r *httpapi.Request) (out any, err error) {
 	}
 	c := &call{Options: o, ctx: r.Context(), caller: r.Caller, project: r.Caller.ProjectID, request: r,
 		dryRun: common.DryRun, token: common.ClientToken, access: params.Get("AWSAccessKeyId")}
+	// In EC2 the method does not tell whether a request makes the state grow.
+	c.ctx = nomadlike.WithUserWrite(c.ctx)
+	nomadlike.UserWriteOf(c.ctx).Admitted.Store(strings.HasPrefix(a.name, "Delete"))
 	if !a.writes {
 		if c.snapshot, err = o.Core.Read(c.ctx); err != nil {
 			return nil, err

@@ -1218,7 +1218,7 @@ export interface ScaleRequest {
 /** RevertRequest names the version to go back to; 0 is the newest stable one before the present one. */
 export interface RevertRequest {
   version?: number;
-  /** CheckIndex is that of the revert's JobPlan. With it, the revert fails with status 409 if the job has changed since. */
+  /** CheckIndex is that of the revert's JobPlan. With it, the revert gets status 409 if the job has changed. */
   check_index?: string;
 }
 

@@ -14,7 +14,7 @@ type KeptDisk struct {
 	InstanceID string `json:"instance_id"` // that had the disks; it may be deleted
 	Name       string `json:"name"`        // of that instance; in a job, of its slot
 	Job        string `json:"job,omitempty"`
-	Cause      string `json:"cause"` // evacuation, repair, replacement or stop
+	Cause      string `json:"cause"` // evacuation, repair, adoption, replacement or stop
 	// Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
 	// the state of a TPM.
 	Disks   []string `json:"disks"`
@@ -46,7 +46,7 @@ type DiskLoss struct {
 	InstanceID string `json:"instance_id"` // that had the disks; it may be deleted
 	Name       string `json:"name"`        // of that instance; in a job, of its slot
 	Job        string `json:"job,omitempty"`
-	Cause      string `json:"cause"` // evacuation or repair
+	Cause      string `json:"cause"` // evacuation, repair or adoption
 	LostAt     Time   `json:"lost_at"`
 }
 

@@ -57,10 +57,20 @@ func (c *jobStop) run(ctx context.Context, s *session, args []string) error {
 		slices.ContainsFunc(slots, func(x api.Slot) bool { return len(x.Volumes) > 0 }) {
 		s.notef("The volumes of the slots stay in `kilonova volume list`. No job uses them again.")
 	}
+	defer c.noteKeptDisks(ctx, s, args[0])
 	j, err := c.client.Job(ctx, args[0])
 	if api.IsStatus(err, http.StatusNotFound) {
 		s.notef("The job %s is gone.", args[0])
 		return nil
 	}
 	return c.follow(ctx, j, err)
+}
+
+// noteKeptDisks says what a stop has left. A purge, too, leaves root volumes that have snapshots.
+func (c *jobStop) noteKeptDisks(ctx context.Context, s *session, job string) {
+	all, _ := c.client.KeptDisks(ctx, false) // the stop has succeeded or failed without this
+	left := slices.DeleteFunc(all, func(d api.KeptDisk) bool { return d.Job != job || d.Status == "deleting" })
+	if len(left) > 0 && !c.detach {
+		s.notef("Disks of the job stay in `kilonova kept-disk list`.")
+	}
 }

@@ -173,6 +173,10 @@ func (s *Service) Delete(ctx context.Context, caller policy.Caller, storage Volu
 		_, err = commands.KeptRemove.Propose(ctx, s.core, &commands.KeptRemoveRequest{ID: id})
 		return err
 	}
+	for snapshot := range volumes.VolumeSnapshots(f.rd, f.root.VolumeID) {
+		return conflict("the kept root volume has snapshots: run `kilonova volume snapshot delete %s` first",
+			snapshot.ID)
+	}
 	err = storage.DeleteVolume(ctx, caller, id)
 	if err != nil && !structs.IsKind(err, structs.KindNotFound) {
 		return err

@@ -46,6 +46,10 @@ func listOrphans(r *httpapi.Request) (any, error) {
 				v.Version = slot.Version
 			}
 		}
+		if k := o.Kept; k != nil {
+			v.Name, v.ProjectID = k.Name, string(k.ProjectID)
+			v.Flavor = k.Flavor.Name
+		}
 		out = append(out, v)
 	}
 	return map[string]any{"orphans": out}, nil

@@ -10,7 +10,7 @@ import (
 func ofDiskLosses(rd state.Reader, _ structs.Time) (all []problem) {
 	for l := range instances.DiskLosses(rd) {
 		p := problem{key: key{disksLost, l.ProjectID, string(l.InstanceID)}, since: l.At,
-			what: "Instance " + l.Name + " has lost its disks in an evacuation",
+			what: "Instance " + l.Name + " has lost its disks in an " + string(l.Cause),
 			next: command("disk-loss list"), nextOutside: command("disk-loss list -all-projects")}
 		if l.Job != "" {
 			p.subject = l.Name

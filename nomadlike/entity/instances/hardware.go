@@ -85,6 +85,9 @@ func HardwareUsage(r state.Reader, host structs.HostID, except structs.InstanceI
 		}
 		held.AddTo(u)
 	}
+	for o := range KeptOrphansOnHost(r, host) { // until the host has switched it off
+		o.Hardware.AddTo(u)
+	}
 	for c := range ClaimsOnHost(r, host) {
 		if !counted[c.InstanceID] {
 			c.Hardware.AddTo(u)

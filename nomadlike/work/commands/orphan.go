@@ -109,6 +109,7 @@ func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None,
 	if err != nil {
 		return fsm.None{}, err
 	}
+	keepDisplaced(tx, o, r.Now)
 	before := holds(tx, ins)
 	if err := adoptFlavor(tx, ins, r.FlavorID, o.Guest); err != nil {
 		return fsm.None{}, err
@@ -180,7 +181,7 @@ func adopter(tx *state.Txn, r *instances.OrphanAdoptRequest) (*instances.Instanc
 	if h := instances.GetHost(tx, old.HostID); h != nil && h.ID != r.HostID && h.Status != instances.HostDown &&
 		old.Power == instances.PowerRunning && instances.GetOrphan(tx, old.ID, h.ID) == nil {
 		return nil, structs.Errorf(structs.KindConflict, "Instance %s has a running guest on host %s, which the "+
-			"adoption would destroy. Stop the instance first, or remove the orphan.", old.ID, h.Name)
+			"adoption would replace. Stop the instance first, or remove the orphan.", old.ID, h.Name)
 	}
 	return old.Copy(), nil
 }
@@ -193,7 +194,7 @@ func checkReplacement(tx *state.Txn, ins *instances.Instance, o *instances.Orpha
 	case from == nil || from.ID == to.ID || !settings.Reached(tx, fsm.FormatGuests):
 		return nil
 	case !to.Reachable():
-		return structs.Errorf(structs.KindConflict, "Host %s is down, and the adoption would destroy the guest on "+
+		return structs.Errorf(structs.KindConflict, "Host %s is down, and the adoption would replace the guest on "+
 			"host %s. Wait until it is back.", to.Name, from.Name)
 	case from.Status == instances.HostDown && !from.ProvesOff(ins) && o.Guest.Power != instances.PowerRunning:
 		return structs.Errorf(structs.KindConflict, "The guest of instance %s may still run on host %s. Fence that "+

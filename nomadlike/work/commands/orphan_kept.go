@@ -18,7 +18,8 @@ import (
 )
 
 // This file has one rule: when the cluster gives an instance or a slot blank disks, it keeps the old guest as a kept
-// orphan, and records the loss for the owner. That happens in an evacuation, and when a job repairs a slot.
+// orphan, and records the loss for the owner. That happens in an evacuation, when a job repairs a slot, and
+// when an adoption replaces a guest.
 
 func init() { settings.OnFormat(fsm.FormatKeeping, keepEarlierEvacuations) }
 
@@ -69,6 +70,24 @@ func keepEvacuated(tx *state.Txn, ins *instances.Instance, op *instances.Operati
 	keepGuest(tx, ins, op.SourceID, generation, instances.CauseEvacuation, now)
 	keepOrphansOfMoves(tx, ins, instances.CauseEvacuation, now)
 	recordLoss(tx, ins, instances.CauseEvacuation, tx.Index(), now)
+}
+
+// keepDisplaced keeps the present guest of an instance whose orphan on another host is being adopted. After a restore
+// the orphan may come from an evacuation that the state has forgotten, and then has blank disks.
+func keepDisplaced(tx *state.Txn, adopted *instances.Orphan, now structs.Time) {
+	ins := instances.GetInstance(tx, adopted.Guest.InstanceID)
+	if ins == nil || ins.Deleted() || ins.HostID == adopted.HostID || !keepsDisks(tx, ins) {
+		return
+	}
+	c := instances.GetClaim(tx, ins.ID, ins.HostID)
+	missing := c == nil || c.Presence != instances.Present || ins.Power == instances.PowerNoState
+	if missing || instances.GetOrphan(tx, ins.ID, ins.HostID) != nil {
+		return
+	}
+	keepGuest(tx, ins, ins.HostID, c.Generation, instances.CauseAdoption, now)
+	if adopted.Kept == nil && !adopted.LeftByMove {
+		recordLoss(tx, ins, instances.CauseAdoption, tx.Index(), now)
+	}
 }
 
 // keepOrphansOfMoves keeps the guests that failed moves have left. A guest with blank disks is not their successor.
@@ -177,7 +196,7 @@ func ConfirmKept(tx *state.Txn, id structs.InstanceID, host structs.HostID, now 
 	}
 	o := *old
 	o.Kept = new(*old.Kept)
-	o.Kept.Off = true
+	o.Kept.Off, o.Hardware = true, nil
 	if o.Guest.Power != instances.PowerNoState {
 		o.Guest.Power, o.Guest.Busy = instances.PowerShutdown, false
 	}

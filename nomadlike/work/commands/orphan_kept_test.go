@@ -132,6 +132,27 @@ func TestUpgradeKeepsTheDisksOfEarlierEvacuations(t *testing.T) {
 	w.check()
 }
 
+func TestAdoptionKeepsTheGuestThatItReplaces(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	w.evacuate(id)
+	w.backAll()
+	second := instances.GetInstance(w.Store.Snapshot(), id).HostID
+	_, err := w.start(id, instances.OpStop)
+	require.NoError(t, err)
+	w.settle()
+	commit(w, commands.OrphanReport, &instances.OrphanReportRequest{HostID: firstHost,
+		Epoch:  instances.GetHost(w.Store.Snapshot(), firstHost).Epoch,
+		Guests: []instances.Guest{{InstanceID: id, Power: instances.PowerShutdown, VCPUs: 1, MemoryMiB: 512}}})
+	commit(w, commands.OrphanAdopt,
+		&instances.OrphanAdoptRequest{OrphanRequest: instances.OrphanRequest{InstanceID: id, HostID: firstHost}})
+	w.backAll()
+	require.Len(t, w.kept(), 1)
+	require.Equal(t, second, w.kept()[0].HostID)
+	require.Contains(t, w.hosts[second].guests, id)
+	w.check()
+}
+
 // An operator has adopted and started the guest in a history that a restore has lost.
 func TestKeptGuestWithAHigherGenerationIsNotStopped(t *testing.T) {
 	t.Parallel()

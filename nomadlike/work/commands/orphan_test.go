@@ -47,7 +47,8 @@ func TestOrphansTakeRoomUntilResolved(t *testing.T) {
 	require.NoError(t, adopt(id))
 	report(newer) // was on its way
 	require.Nil(t, instances.GetOrphan(w.Store.Snapshot(), id, other))
-	require.True(t, instances.GetOrphan(w.Store.Snapshot(), id, firstHost).Remove, "the replaced guest")
+	require.NotNil(t, instances.GetOrphan(w.Store.Snapshot(), id, firstHost).Kept, "the replaced guest")
+	require.Len(t, w.losses(), 1)
 	require.EqualValues(t, 512, used())
 	w.hosts[other].guests[id] = 2
 	w.backAll()

@@ -68,6 +68,10 @@ func (w *world) serveBackups(a *agent) {
 // expireBackups is the duty that applies the real rule of retention.
 func expireBackups(ctx context.Context, l cluster.Lead) {
 	duty.Loop{Every: 2 * time.Second}.Run(ctx, func(*duty.Round) error {
+		if backups.AwaitsTakeOver(l.Stale()) { // this stands for the operator after a restore
+			_, err := commands.TakeOver.Propose(ctx, l, &commands.TakeOverRequest{})
+			return err
+		}
 		now, trusted := l.WallClock().Trusted()
 		for ins := range instances.Instances(l.Stale(), project) {
 			for _, b := range backup.Expired(l.Stale(), folderOf(ins), now) {

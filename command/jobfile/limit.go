@@ -125,7 +125,7 @@ func (m *meter) watch(tree hclsyntax.Node) {
 			}
 		case *hclsyntax.TemplateExpr:
 			for i, part := range node.Parts {
-				if _, literal := part.(*hclsyntax.LiteralValueExpr); !literal {
+				if literal, ok := part.(*hclsyntax.LiteralValueExpr); !ok || literal.Val.Type() != cty.String {
 					parts = append(parts, &node.Parts[i])
 				}
 			}

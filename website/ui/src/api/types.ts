@@ -1599,7 +1599,7 @@ export interface KeptDisk {
   /** of that instance; in a job, of its slot */
   name: string;
   job?: string;
-  /** evacuation, repair, replacement or stop */
+  /** evacuation, repair, adoption, replacement or stop */
   cause: string;
   /** Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
    * the state of a TPM. */
@@ -1639,7 +1639,7 @@ export interface DiskLoss {
   /** of that instance; in a job, of its slot */
   name: string;
   job?: string;
-  /** evacuation or repair */
+  /** evacuation, repair or adoption */
   cause: string;
   lost_at: Time;
 }

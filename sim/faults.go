@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"strings"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -37,6 +38,7 @@ var faultKinds = map[string]func(*injection){
 	"restore":       (*injection).restore,
 	"power-loss":    (*injection).powerLoss,
 	"bad-driver":    (*injection).badDriver,
+	"crash-loop":    (*injection).crashLoop,
 	"forced-down":   (*injection).forcedDown,
 }
 
@@ -49,10 +51,11 @@ type plannedFault struct {
 func (w *world) planFaults() (faults []plannedFault, err error) {
 	kinds := slices.Sorted(maps.Keys(faultKinds))
 	if w.Fault != "" {
-		if faultKinds[w.Fault] == nil {
-			return nil, fmt.Errorf("unknown fault %q (want one of %v)", w.Fault, kinds)
+		chosen := strings.Split(w.Fault, ",")
+		if slices.ContainsFunc(chosen, func(kind string) bool { return faultKinds[kind] == nil }) {
+			return nil, fmt.Errorf("unknown fault %q (want some of %v)", w.Fault, kinds)
 		}
-		kinds = []string{w.Fault}
+		kinds = chosen
 	}
 	for range 3 + w.plan.IntN(5) {
 		faults = append(faults, plannedFault{time.Duration(w.plan.Int64N(int64(faultPeriod))),
@@ -291,6 +294,36 @@ func (f *injection) badDriver() {
 		defer h.script(normalScript())
 	}
 	f.sleep(d)
+}
+
+// crashLoop crashes each guest of one slot, so that its job replaces the instance again and again.
+func (f *injection) crashLoop() {
+	slot, d := pickWith(f.random, "shop-vm-0", "pg-vm-0"), f.duration()
+	f.announce("crash-loop: the guests of %s crash for %s", slot, d)
+	const pause = 300 * time.Millisecond
+	for range d / pause {
+		f.sleep(pause)
+		r, err := pick(f.servers...).read()
+		if err != nil {
+			continue
+		}
+		for ins := range instances.Instances(r, jobProject) {
+			if ins.Name == slot && ins.Power == instances.PowerRunning {
+				f.crashGuest(ins)
+			}
+		}
+	}
+}
+
+// crashGuest crashes the guest of an instance, if its host has one.
+func (w *world) crashGuest(ins *instances.Instance) {
+	for _, c := range w.clients {
+		for _, h := range c.hosts {
+			if h.id == ins.HostID {
+				_ = h.driver.Control(fake.Control{Action: fake.GuestCrash, Instance: string(ins.ID)})
+			}
+		}
+	}
 }
 
 // forcedDown is an operator who declares a living host down, so that users evacuate it.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/api"
-	"github.com/kilonova-cloud/kilonova/drivers/fake"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
@@ -307,13 +306,6 @@ func (u *user) disturb(s *server, r state.Reader) {
 	case rand.N(3) > 0:
 		u.operate(s, r, pick(all...), pick(instances.OpDelete, instances.OpHardReboot, instances.OpLiveMigrate))
 	default:
-		ins := pick(all...)
-		for _, c := range u.w.clients {
-			for _, h := range c.hosts {
-				if h.id == ins.HostID { // it may not have the guest
-					_ = h.driver.Control(fake.Control{Action: fake.GuestCrash, Instance: string(ins.ID)})
-				}
-			}
-		}
+		u.w.crashGuest(pick(all...))
 	}
 }

@@ -100,13 +100,14 @@ func TestFloatingIPAtBootLeavesForwardedPorts(t *testing.T) {
 	act := func(line string) { c.call(line); c.Core.Drive(nil) }
 	c.make("port", `alice POST /v2.0/ports 201 {"port": {"network_id": "<net>"}}`)
 	forward := func(port string) {
-		c.call(`alice POST /v2.0/floatingips/<ip>/port_forwardings 201 {"port_forwarding": {"protocol": "udp",
+		c.make("rule", `alice POST /v2.0/floatingips/<ip>/port_forwardings 201 {"port_forwarding": {"protocol": "udp",
 			"internal_port_id": "<port>", "internal_port": ` + port + `, "external_port": ` + port + `,
 			"internal_ip_address": "` + c.port("port").FixedIPs[0].Address.String() + `"}}`)
 	}
 	c.make("ip", `alice POST /v2.0/floatingips 201 {"floatingip": {"floating_network_id": "<ext>"}}`)
 	forward("1194")
 	c.boot("alice", "vpn", 202, `"networks": [{"port": "<port>"}]`)
+	act(`alice DELETE /v2.0/floatingips/<ip>/port_forwardings/<rule> 204`)
 	act(`alice DELETE /v2.0/floatingips/<ip> 204`)
 
 	c.boot("alice", "vm", 202, `"networks": [{"uuid": "<net>"}]`)

@@ -31,8 +31,7 @@ func TestPurgeRemovesOrphansAndKeepsThePartsOfAUsedImage(t *testing.T) {
 		instances.PutOrphan(tx, &instances.Orphan{HostID: host, Guest: instances.Guest{InstanceID: "replaced"},
 			Kept: &instances.Kept{ID: "kept", ProjectID: "p"}})
 		instances.PutDiskLoss(tx, &instances.DiskLoss{InstanceID: "replaced", ProjectID: "p"})
-		volumes.KeepRoot(tx, &volumes.Attachment{VolumeID: "external", External: true, Disk: &volumes.Disk{}},
-			volumes.KeptRoot{ProjectID: "p"})
+		tx.Undo([]state.Change{{Table: "kept_root_volumes", Before: &volumes.KeptRoot{VolumeID: "root", ProjectID: "p"}}})
 	})
 	_, err := Purge(t.Context(), core, policy.Caller{}, "p")
 	require.NoError(t, err)
@@ -41,7 +40,7 @@ func TestPurgeRemovesOrphansAndKeepsThePartsOfAUsedImage(t *testing.T) {
 	require.True(t, instances.GetOrphan(core.Stale(), "lost", host).Remove)
 	require.True(t, instances.GetOrphan(core.Stale(), "replaced", host).Remove)
 	require.Empty(t, slices.Collect(instances.DiskLosses(core.Stale())))
-	require.Nil(t, volumes.GetKeptRoot(core.Stale(), "external"))
+	require.Nil(t, volumes.GetKeptRoot(core.Stale(), "root"))
 }
 
 func TestPurgeRemovesVersionsAndTheirGrants(t *testing.T) {

@@ -104,16 +104,16 @@ func TestLossesOfDataAreFound(t *testing.T) {
 	t.Parallel()
 	requireFound(t, oldfault.EvacuationErases, "-fault=power-loss", "^data-reachable:")
 	requireFound(t, oldfault.EvacuationErases, "-fault=power-loss", "^last-backup-stays:")
-	requireFound(t, oldfault.RepairErases, "-jobs", "^data-reachable:")
-	requireFound(t, oldfault.TrustsAnyClock, "-fault=clocks-jump", "^data-reachable:")
+	requireFound(t, oldfault.RepairErases, "-jobs -fault=crash-loop", "^data-reachable:")
+	requireFound(t, oldfault.TrustsAnyClock, "-jobs -fault=crash-loop,clocks-jump", "^data-reachable:")
 }
 
 // requireFound wants a seed that passes, and that has a violation which matches a pattern with an old fault.
-func requireFound(t *testing.T, fault oldfault.Fault, flag, pattern string) {
+func requireFound(t *testing.T, fault oldfault.Fault, flags, pattern string) {
 	const seeds = 500
-	want := regexp.MustCompile(pattern)
-	for r := range simulator.RunAll(t.Context(), 1, seeds, flag, fmt.Sprint("-old-fault=", fault)) {
-		if r.Err != nil && want.MatchString(r.Err.Error()) && simulator.Run(t.Context(), r.Seed, flag).Err == nil {
+	want, args := regexp.MustCompile(pattern), strings.Fields(flags)
+	for r := range simulator.RunAll(t.Context(), 1, seeds, append(args, fmt.Sprint("-old-fault=", fault))...) {
+		if r.Err != nil && want.MatchString(r.Err.Error()) && simulator.Run(t.Context(), r.Seed, args...).Err == nil {
 			t.Logf("seed %d: %v", r.Seed, r.Err)
 			return
 		}

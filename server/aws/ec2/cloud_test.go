@@ -19,6 +19,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/owners"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -81,6 +82,13 @@ func newCloud(t *testing.T, options ...func(*httpapi.Options)) *cloud {
 	c.Start(o, Services(c.o)...)
 	c.admin, c.member = c.User("admin", ""), c.User("member", "")
 	return c
+}
+
+// purgeProject deletes the member's project, and then what a deletion keeps.
+func (c *cloud) purgeProject() {
+	c.Want(http.StatusNoContent, http.MethodDelete, "/projects/"+string(c.member.Project), c.AdminToken(), "")
+	_, err := owners.Purge.Propose(c.t.Context(), c.Core, &owners.PurgeRequest{ProjectID: c.member.Project})
+	require.NoError(c.t, err)
 }
 
 func (c *cloud) stores() volumestest.Hosts {

@@ -1,7 +1,6 @@
 package ec2
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -48,7 +47,7 @@ func TestTemplatesAreLimitedAndGoWithTheirProject(t *testing.T) {
 		require.NoError(t, err)
 	}
 	c.refused("LaunchTemplateLimitExceeded", c.member, "CreateLaunchTemplate", "LaunchTemplateName", "web")
-	c.Want(http.StatusNoContent, http.MethodDelete, "/projects/"+string(c.member.Project), c.AdminToken(), "")
+	c.purgeProject()
 	require.Empty(t, slices.Collect(ec2s.Templates(c.Core.Stale(), c.member.Project)))
 	require.Empty(t, slices.Collect((&ec2s.Template{ID: "full"}).Versions(c.Core.Stale())))
 }

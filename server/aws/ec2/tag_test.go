@@ -2,7 +2,6 @@ package ec2
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"testing"
 
@@ -16,7 +15,7 @@ func TestTagsOnForeignImagesGoWithTheirProject(t *testing.T) {
 	c := newMachines(t)
 	c.ok(c.member, "CreateTags", "ResourceId.1", c.ami, "Tag.1.Key", "k")
 	require.Empty(t, c.ok(c.admin, "DescribeTags").all("key"))
-	c.Want(http.StatusNoContent, http.MethodDelete, "/projects/"+string(c.member.Project), c.AdminToken(), "")
+	c.purgeProject()
 	require.Empty(t, slices.Collect(state.From[ec2s.Tags](c.Core.Stale(), "ec2_tags", "")))
 }
 

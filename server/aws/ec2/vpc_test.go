@@ -3,7 +3,6 @@ package ec2
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -355,7 +354,7 @@ func TestNetworkAPIDeletesWhatEC2Made(t *testing.T) {
 func TestNetworksGoWithTheirProject(t *testing.T) {
 	c := newNetworked(t)
 	c.everything()
-	c.Want(http.StatusNoContent, http.MethodDelete, "/projects/"+string(c.member.Project), c.AdminToken(), "")
+	c.purgeProject()
 	c.wantNoNetworks()
 }
 

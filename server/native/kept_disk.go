@@ -32,25 +32,27 @@ func (s *service) keptDiskRoutes() []httpapi.Route {
 	}
 }
 
-// viewOfProject returns the state, and the project that a list is for. That is "" only for a list of all projects.
-func viewOfProject(r *httpapi.Request) (state.Reader, structs.ProjectID, error) {
+// listOfProject answers with the items of the requested project. items gets "" only for a list of all projects.
+func listOfProject[T any](r *httpapi.Request, key string,
+	items func(state.Reader, structs.ProjectID) []T) (any, error) {
 	project, all, err := requestedProject(r)
-	if err != nil {
-		return nil, "", err
-	}
-	if project == "" && !all {
-		return nil, "", httpapi.BadRequest("the token has no project (want one that has, or all_projects)")
-	}
-	st, err := view(r)
-	return st, project, err
-}
-
-func listKeptDisks(r *httpapi.Request) (any, error) {
-	st, project, err := viewOfProject(r)
 	if err != nil {
 		return nil, err
 	}
-	return map[string]any{"kept_disks": kept.List(st, project, r.Caller.IsAdmin())}, nil
+	st, err := view(r)
+	if err != nil {
+		return nil, err
+	}
+	if project == "" && !all { // the token has no project
+		return map[string]any{key: []T{}}, nil
+	}
+	return map[string]any{key: items(st, project)}, nil
+}
+
+func listKeptDisks(r *httpapi.Request) (any, error) {
+	return listOfProject(r, "kept_disks", func(st state.Reader, project structs.ProjectID) []api.KeptDisk {
+		return kept.List(st, project, r.Caller.IsAdmin())
+	})
 }
 
 func (s *service) restoreKeptDisk(r *httpapi.Request) (any, error) {
@@ -66,13 +68,7 @@ func (s *service) deleteKeptDisk(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Kept.Delete(r.Context(), r.Caller, s.opts.Compute.Volumes, r.Vars["id"])
 }
 
-func listDiskLosses(r *httpapi.Request) (any, error) {
-	st, project, err := viewOfProject(r)
-	if err != nil {
-		return nil, err
-	}
-	return map[string]any{"disk_losses": kept.Losses(st, project)}, nil
-}
+func listDiskLosses(r *httpapi.Request) (any, error) { return listOfProject(r, "disk_losses", kept.Losses) }
 
 func (s *service) acknowledgeDiskLoss(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Kept.Acknowledge(r.Context(), r.Caller, r.Vars["id"])

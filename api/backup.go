@@ -6,6 +6,25 @@ import (
 	"net/url"
 )
 
+// List has texts. A struct refers to it by a pointer, so that programs can still compare the struct with ==.
+type List []string
+
+// ListOf returns a list of texts, or nil if there are none.
+func ListOf(texts []string) *List {
+	if len(texts) == 0 {
+		return nil
+	}
+	return new(List(texts))
+}
+
+// All returns the texts of a list, which may be nil.
+func (l *List) All() []string {
+	if l == nil {
+		return nil
+	}
+	return *l
+}
+
 // Backup is a backup of an instance with all its disks, of a volume that no guest used, or of the cloud.
 type Backup struct {
 	ID   string `json:"id"`
@@ -35,7 +54,7 @@ type Backup struct {
 	// UpkeepError says why the last verification or deletion among the source's backups has failed.
 	UpkeepError string `json:"upkeep_error"`
 	// LeftOut names the disks of the instance that the backup lacks: ephemeral disks, and volumes by id.
-	LeftOut []string `json:"left_out,omitempty"`
+	LeftOut *List `json:"left_out,omitempty"`
 	// Kept says why the backup does not expire, if its instance has lost its disks since.
 	Kept string `json:"kept,omitempty"`
 }
@@ -97,7 +116,7 @@ type BackupPolicySpec struct {
 	AllProjects bool       `json:"all_projects,omitempty"` // also the cloud and detached volumes; for administrators
 	// Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give those of
 	// hosts and projects.
-	Exclude []string `json:"exclude,omitempty"`
+	Exclude *List `json:"exclude,omitempty"`
 }
 
 // BackupPolicy is a policy with the state of its instances.

@@ -29,7 +29,7 @@ type CloudRestore struct {
 	// Running counts the operations that ran at the time of the backup. Most of them have failed.
 	Running int `json:"running_operations"`
 	// Damaged describes up to 100 backups and files that the restore has passed over.
-	Damaged []string `json:"damaged,omitempty"`
+	Damaged *List `json:"damaged,omitempty"`
 }
 
 // RestoreCloud replaces the cluster's state, and brings its images and objects back. It returns at the end, which

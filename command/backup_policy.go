@@ -91,6 +91,7 @@ func (k *backupKeep) Set(text string) error {
 
 func backupPolicySetCommand() *definition {
 	var spec api.BackupPolicySpec
+	var exclude texts
 	return backupPolicyResource.command(definition{name: "set", usage: "[options] -cron CRON -keep COUNTS NAME",
 		min: 1, max: 1, synopsis: "Create or replace a backup policy", output: true, required: []string{"cron", "keep"},
 		prose: "Backs up the instances of the project on a schedule. Of each instance it keeps the newest backup " +
@@ -106,16 +107,17 @@ func backupPolicySetCommand() *definition {
 			set.StringVar(&spec.Tag, "tag", "", "Back up only the instances with this `TAG`")
 			set.BoolVar(&spec.AllProjects, "all-projects", false, "Back up the instances of all projects, the volumes "+
 				"that no guest uses, and the cloud's state with its images and objects; for administrators")
-			set.Var((*texts)(&spec.Exclude), "exclude", "Leave out the instance with this `NAME|ID`, or the volume, host "+
+			set.Var(&exclude, "exclude", "Leave out the instance with this `NAME|ID`, or the volume, host "+
 				"or project with this id. Repeatable")
 			targetFlag(set, &spec.Target)
 		},
 	}, func(ctx context.Context, q *request) error {
-		for i, asked := range spec.Exclude {
+		for i, asked := range exclude {
 			if id, err := q.idOf(ctx, instanceResource, asked); err == nil { // the server checks the others
-				spec.Exclude[i] = id
+				exclude[i] = id
 			}
 		}
+		spec.Exclude = api.ListOf(exclude)
 		p, err := q.connection.native.SetBackupPolicy(ctx, q.args[0], spec)
 		if err != nil {
 			return err
@@ -218,7 +220,7 @@ func showBackupPolicy(ctx context.Context, q *request) error {
 		return q.print(p, func(w io.Writer) {
 			details(w, [][2]string{{"Name", p.Name}, {"ID", p.ID}, {"Cron", p.Cron}, {"Time zone", p.TimeZone},
 				{"Keep", backupKeep(p.Keep).String()}, {"Target", cmp.Or(p.Target, "the default")}, {"Tag", p.Tag},
-				{"Exclude", joined(p.Exclude)},
+				{"Exclude", joined(p.Exclude.All())},
 				{"All projects", yesNo(p.AllProjects)}, {"Next run", moment(p.NextRun.Time)},
 				{"Instances", strconv.Itoa(p.Instances)}, {"Volumes", strconv.Itoa(p.Volumes)},
 				{"Pending", strconv.Itoa(p.Pending)}, {"Overdue", strconv.Itoa(p.Overdue)}})

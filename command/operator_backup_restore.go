@@ -73,7 +73,7 @@ func (c *cloudRestore) run(ctx context.Context, s *session, _ []string) error {
 		s.notef("Warning: the backup lacks %s of images or objects. `kilonova operator lost-objects` lists the objects.",
 			count(r.Missing, "file"))
 	}
-	noteDamaged(s, r.Damaged)
+	noteDamaged(s, r.Damaged.All())
 	if r.Running > 0 {
 		s.notef("Warning: the backup has %s, most of which have failed. `kilonova status` lists their instances.",
 			count(r.Running, "running operation"))

@@ -115,7 +115,7 @@ func (c *ownerCloud) signed(user, service, method, path, body string) (string, e
 	require.NoError(c.t, err)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusNoContent {
 		return "", fmt.Errorf("%s: %s", response.Status, text)
 	}
 	return string(text), err

@@ -35,11 +35,12 @@ func TestReleasedJobs(t *testing.T) {
 	}
 	before := f.requireVersion("shop", 4, 1)
 	operations := f.cli("operation", "list", "-t", "{{range .}}{{.id}} {{end}}")
+	versions := map[string]string{"shop": "version 1", "report": "version 1"}
 	requireUnchanged := func() {
 		t.Helper()
-		for _, name := range []string{"shop", "report"} {
+		for name, version := range versions {
 			f.job(0, "plan -exit-code "+example(name))
-			require.Contains(t, f.job(0, "run "+example(name)), "version 1")
+			require.Contains(t, f.job(0, "run "+example(name)), version)
 		}
 		f.job(0, "logs shop")
 		f.requireInstances(before)
@@ -55,6 +56,10 @@ func TestReleasedJobs(t *testing.T) {
 		f.awaitHealth(a)
 	}
 	f.awaitCurrentFormat()
+	// A batch job gets the new default of on_partition only when its owner runs it again.
+	require.Equal(t, "1", f.cli("job", "status", "-t", "{{.job.version}}", "report"))
+	f.job(0, "run "+example("report"))
+	versions["report"] = "version 2"
 	requireUnchanged()
 	program := changedExample(t, "shop", "count  = 4", "count = 4\ncommand = \"serve\"")
 	require.Contains(t, f.job(1, "plan "+program), "too old")

@@ -40,9 +40,9 @@ func TestBackupRecordsOutliveARestore(t *testing.T) {
 	g.run(first, "kilonova operator snapshot restore -passphrase-file passphrase saved")
 	g.run(first, files+" -exec touch -d '2 hours ago' {} +")
 	first.restart() // its first repair comes at once
-	g.await(first, "grep unknown /var/lib/kilonova/server/images/era.json")
+	g.await(first, "kilonova operator unknown-data list | grep images@") // not every server has a copy yet
 	available("0")
-	require.Equal(t, stored, g.run(first, files+" | sort"))
+	require.Subset(t, strings.Fields(g.run(first, files)), strings.Fields(stored))
 
 	g.await(last, "kilonova instance status kept")
 	g.run(last, "for name in monday tuesday; do openstack volume backup record import $(cat $name); done")

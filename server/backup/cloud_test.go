@@ -204,7 +204,7 @@ func TestEmptyCloudRestoresAllThatIsWhole(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, string(wanted.ID), r.BackupID)
 	require.Equal(t, 1, r.Running)
-	require.Len(t, r.Damaged, 3)
+	require.Len(t, r.Damaged.All(), 3)
 	require.Equal(t, backups.Available, fresh.record(b).Status)
 }
 

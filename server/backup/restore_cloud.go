@@ -94,7 +94,7 @@ func (s *Service) RestoreCloud(ctx context.Context, req *api.CloudRestoreRequest
 	}
 	return &api.CloudRestore{BackupID: m.ID, CreatedAt: api.Time{Time: m.CreatedAt}, Index: index,
 		Instances: info.Instances, Files: r.written, Missing: len(r.damaged) + len(m.Cloud.Lost), Running: running,
-		KeptState: kept, Damaged: skipped[:min(len(skipped), maxDamagedShown)]}, nil
+		KeptState: kept, Damaged: api.ListOf(skipped[:min(len(skipped), maxDamagedShown)])}, nil
 }
 
 const maxDamagedShown = 100

@@ -70,7 +70,7 @@ func viewBackup(b *backups.Backup, admin bool) *api.Backup {
 	if c := b.Content; c != nil {
 		v.Consistency, v.Disks = c.Consistency, c.Disks
 		v.SizeBytes, v.DataBytes = c.Size, c.Data
-		v.LostFiles, v.LeftOut = c.LostFiles, c.LeftOut
+		v.LostFiles, v.LeftOut = c.LostFiles, api.ListOf(c.LeftOut)
 	}
 	return v
 }

@@ -41,7 +41,7 @@ func viewBackupPolicy(p *backups.Policy, admin bool) *api.BackupPolicy {
 	return &api.BackupPolicy{ID: p.ID, Name: p.Name, ProjectID: string(p.ProjectID),
 		OverdueInstances: []api.OverdueInstance{}, BackupPolicySpec: api.BackupPolicySpec{Cron: p.Cron,
 			TimeZone: p.TimeZone, Keep: api.BackupKeep(p.Keep), Target: p.Target, Tag: p.Tag,
-			AllProjects: p.AllProjects, Exclude: exclude}}
+			AllProjects: p.AllProjects, Exclude: api.ListOf(exclude)}}
 }
 
 func streamBackupPolicy(v any, c *policy.Caller, all bool) any {
@@ -146,7 +146,7 @@ func (s *service) setBackupPolicy(r *httpapi.Request) (any, error) {
 	}
 	change, err := s.opts.Backups.SetPolicy(r.Context(), r.Caller, backups.Policy{Name: r.Vars["id"], Cron: spec.Cron,
 		TimeZone: spec.TimeZone, Keep: backups.Keep(spec.Keep), Target: spec.Target, Tag: spec.Tag,
-		AllProjects: spec.AllProjects, Exclude: spec.Exclude})
+		AllProjects: spec.AllProjects, Exclude: spec.Exclude.All()})
 	if err != nil {
 		return nil, err
 	}

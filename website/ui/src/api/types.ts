@@ -85,6 +85,9 @@ export interface BundleCertificate {
   pem: string;
 }
 
+/** List has texts. A struct refers to it by a pointer, so that programs can still compare the struct with ==. */
+export type List = string[];
+
 /** Backup is a backup of an instance with all its disks, of a volume that no guest used, or of the cloud. */
 export interface Backup {
   id: string;
@@ -118,7 +121,7 @@ export interface Backup {
   /** UpkeepError says why the last verification or deletion among the source's backups has failed. */
   upkeep_error: string;
   /** LeftOut names the disks of the instance that the backup lacks: ephemeral disks, and volumes by id. */
-  left_out?: string[];
+  left_out?: List;
   /** Kept says why the backup does not expire, if its instance has lost its disks since. */
   kept?: string;
 }
@@ -189,7 +192,7 @@ export interface BackupPolicySpec {
   all_projects?: boolean;
   /** Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give those of
    * hosts and projects. */
-  exclude?: string[];
+  exclude?: List;
 }
 
 /** BackupPolicy is a policy with the state of its instances. */
@@ -256,7 +259,7 @@ export interface CloudRestore {
   /** Running counts the operations that ran at the time of the backup. Most of them have failed. */
   running_operations: number;
   /** Damaged describes up to 100 backups and files that the restore has passed over. */
-  damaged?: string[];
+  damaged?: List;
 }
 
 /** LostRestoreRequest asks for the next step in the restore of all that was on fenced hosts. */

@@ -119,7 +119,7 @@ const askChange = (policy: BackupPolicy) =>
         <Fields of={policy} />
       </>
     ),
-    change: (values) => setting(policy.name, values, policy.exclude),
+    change: (values) => setting(policy.name, values, policy.exclude ?? undefined),
   });
 
 function Actions({ policy }: { policy: BackupPolicy }) {

@@ -331,8 +331,10 @@ func TestChangeEndsProcessesOutsideTheProcessGroup(t *testing.T) {
 
 	l.set(nil, `setsid sh -c 'trap "echo helper ends; exit" TERM; echo helper runs; sleep 600 & wait' & sleep 600`)
 	l.start()
+	l.awaitCheck("")
 	l.await("the helper runs", func() bool { return strings.Contains(l.output(), "helper runs") })
 	l.set(nil, "echo second version; sleep 600")
+	l.awaitCheck("")
 	l.await("the change", func() bool { return strings.Contains(l.output(), "second version") })
 	require.Regexp(t, `(?s)helper ends.*second version`, l.output())
 }

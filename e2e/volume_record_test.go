@@ -39,7 +39,7 @@ func TestBackupRecordsOutliveARestore(t *testing.T) {
 	stored := g.run(first, files+" | sort")
 	g.run(first, "kilonova operator snapshot restore -passphrase-file passphrase saved")
 	g.run(first, files+" -exec touch -d '2 hours ago' {} +")
-	first.restart() // its first repair comes at once
+	first.restart()                                                      // its first repair comes at once
 	g.await(first, "kilonova operator unknown-data list | grep images@") // not every server has a copy yet
 	available("0")
 	require.Subset(t, strings.Fields(g.run(first, files)), strings.Fields(stored))

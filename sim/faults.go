@@ -1,11 +1,11 @@
 package sim
 
 import (
-	"strings"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 

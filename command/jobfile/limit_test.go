@@ -40,7 +40,7 @@ func TestSmallFilesCannotComputeWithoutEnd(t *testing.T) {
 		`a = format("%9999999999s", "a")`:                                  "would be larger",
 		`a = indent(9999999999, "a\nb")`:                                   "would be larger",
 		`a = replace(format("%999999s", ""), " ", format("%999999s", ""))`: "would be larger",
-		`a = "n${1e99999999}"`:                                            "number",
+		`a = "n${1e99999999}"`:                                             "number",
 	} {
 		_, err := read(fileWith(locals, ""), Input{})
 		require.ErrorContains(t, err, want, "%.80s", locals)

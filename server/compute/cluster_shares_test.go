@@ -101,8 +101,8 @@ func TestFloatingIPAtBootLeavesForwardedPorts(t *testing.T) {
 	c.make("port", `alice POST /v2.0/ports 201 {"port": {"network_id": "<net>"}}`)
 	forward := func(port string) {
 		c.make("rule", `alice POST /v2.0/floatingips/<ip>/port_forwardings 201 {"port_forwarding": {"protocol": "udp",
-			"internal_port_id": "<port>", "internal_port": ` + port + `, "external_port": ` + port + `,
-			"internal_ip_address": "` + c.port("port").FixedIPs[0].Address.String() + `"}}`)
+			"internal_port_id": "<port>", "internal_port": `+port+`, "external_port": `+port+`,
+			"internal_ip_address": "`+c.port("port").FixedIPs[0].Address.String()+`"}}`)
 	}
 	c.make("ip", `alice POST /v2.0/floatingips 201 {"floatingip": {"floating_network_id": "<ext>"}}`)
 	forward("1194")

@@ -1,8 +1,8 @@
 package compute
 
 import (
-	"time"
 	"context"
+	"time"
 
 	"golang.org/x/sync/singleflight"
 

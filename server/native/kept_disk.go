@@ -68,7 +68,9 @@ func (s *service) deleteKeptDisk(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Kept.Delete(r.Context(), r.Caller, s.opts.Compute.Volumes, r.Vars["id"])
 }
 
-func listDiskLosses(r *httpapi.Request) (any, error) { return listOfProject(r, "disk_losses", kept.Losses) }
+func listDiskLosses(r *httpapi.Request) (any, error) {
+	return listOfProject(r, "disk_losses", kept.Losses)
+}
 
 func (s *service) acknowledgeDiskLoss(r *httpapi.Request) (any, error) {
 	return nil, s.opts.Kept.Acknowledge(r.Context(), r.Caller, r.Vars["id"])

@@ -16,7 +16,7 @@ import (
 // fileKind is a kind of file that a command writes.
 type fileKind struct {
 	name string // with its article
-	// matches reports whether a file is of the kind, by its first bytes. Those of a gzip file are unpacked.
+	// matches tells by the first bytes of a file whether it is of the kind. A gzip file is unpacked first.
 	matches func(head string) bool
 }
 

@@ -319,7 +319,7 @@ func TestChangeEndsProcessesOutsideTheProcessGroup(t *testing.T) {
 	require.NoError(t, err)
 	mount := regexp.MustCompile(`(\S+) cgroup2 rw`).FindSubmatch(mounts)
 	if mount == nil || os.Getuid() != 0 {
-		t.Skip("needs root, and cgroups of version 2")
+		testtool.Missing(t, "root, and cgroups of version 2")
 	}
 	cgroup, err := os.MkdirTemp(string(mount[1]), "kilonova-test-")
 	require.NoError(t, err)

@@ -96,7 +96,7 @@ type agent struct {
 	// others are the further regions of a development agent, and first is that agent in each of them.
 	others []*agent
 	first  *agent
-	// password is that of a development agent's users.
+	// password is the password of the users that a development agent creates.
 	password string
 
 	jobs    *job.Service  // nil on a pure client

@@ -110,7 +110,7 @@ func (t *Target) readKey(ctx context.Context, name string) (text []byte, damage,
 	return text, damage, nil
 }
 
-// readEitherKey is readKey for the first intact file. If there is none, the damage is that of keyName.
+// readEitherKey reads the first intact copy of the key. If no copy is intact, it reports the damage of keyName.
 func (t *Target) readEitherKey(ctx context.Context) (text []byte, damage, err error) {
 	text, damage, err = t.readKey(ctx, keyName)
 	if damage == nil {

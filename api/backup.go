@@ -6,10 +6,10 @@ import (
 	"net/url"
 )
 
-// List has texts. A struct refers to it by a pointer, so that programs can still compare the struct with ==.
+// List is a list of strings. Structs hold a pointer to it, so that programs can compare them with ==.
 type List []string
 
-// ListOf returns a list of texts, or nil if there are none.
+// ListOf returns a List of the strings, or nil if there are none.
 func ListOf(texts []string) *List {
 	if len(texts) == 0 {
 		return nil
@@ -17,7 +17,7 @@ func ListOf(texts []string) *List {
 	return new(List(texts))
 }
 
-// All returns the texts of a list, which may be nil.
+// All returns the strings of a List, which may be nil.
 func (l *List) All() []string {
 	if l == nil {
 		return nil
@@ -114,8 +114,8 @@ type BackupPolicySpec struct {
 	Target      string     `json:"target,omitempty"`       // "" follows the default
 	Tag         string     `json:"tag,omitempty"`          // selects instances; "" selects all
 	AllProjects bool       `json:"all_projects,omitempty"` // also the cloud and detached volumes; for administrators
-	// Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give those of
-	// hosts and projects.
+	// Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give the
+	// ids of hosts and projects.
 	Exclude *List `json:"exclude,omitempty"`
 }
 

@@ -9,8 +9,8 @@ import (
 type CloudRestoreRequest struct {
 	At     Time   `json:"at,omitzero"`      // the newest backup up to this time; zero is the newest one
 	Target string `json:"target,omitempty"` // "" is any that the server has
-	// AllowDamaged accepts a backup in which the data of images or objects is damaged. Only a cluster that
-	// needs Replace needs it.
+	// AllowDamaged accepts a backup in which the data of images or objects is damaged. An empty cluster accepts
+	// such a backup without it.
 	AllowDamaged bool `json:"allow_damaged,omitempty"`
 	// Replace accepts that the cluster has instances, volumes or buckets, and loses all changes since the backup.
 	Replace bool `json:"replace,omitempty"`
@@ -24,7 +24,7 @@ type CloudRestore struct {
 	Instances int    `json:"instances"`
 	Files     int    `json:"files"`   // of images and objects, which the servers lacked
 	Missing   int    `json:"missing"` // such files that the backup lacks, or has with damage
-	// KeptState is as in StateRestore.
+	// KeptState is the id under which the servers keep the replaced state. It is "" if they could not keep it.
 	KeptState string `json:"kept_state"`
 	// Running counts the operations that ran at the time of the backup. Most of them have failed.
 	Running int `json:"running_operations"`

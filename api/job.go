@@ -45,7 +45,7 @@ type Job struct {
 	Rollout *RolloutMark `json:"rollout,omitempty"`
 	// Warnings says which of its versions cannot be built, and why. Lists and stale reads have none.
 	Warnings []string `json:"warnings,omitempty"`
-	// KeptDisks are those of its earlier instances.
+	// KeptDisks lists the disks that the job's earlier instances have left.
 	KeptDisks []KeptDisk `json:"kept_disks,omitempty"`
 	// Index is the log index of the answer, after which a blocking read waits for a change.
 	Index uint64 `json:"index,omitempty"`
@@ -236,7 +236,7 @@ func (c *Client) ScaleJob(ctx context.Context, name string, request ScaleRequest
 // RevertRequest names the version to go back to; 0 is the newest stable one before the present one.
 type RevertRequest struct {
 	Version uint64 `json:"version,omitempty"`
-	// CheckIndex is that of the revert's JobPlan. With it, the revert gets status 409 if the job has changed.
+	// CheckIndex comes from the plan of the revert. If it is set and the job has changed, the status is 409.
 	CheckIndex string `json:"check_index,omitempty"`
 }
 
@@ -282,7 +282,8 @@ func (c *Client) OrderDeployment(ctx context.Context, name string, order Deploym
 	return c.OrderDeploymentOf(ctx, name, 0, order)
 }
 
-// OrderDeploymentOf is OrderDeployment that fails with status 409 unless the job still has a version. 0 checks nothing.
+// OrderDeploymentOf gives an order to the deployment of one version. It fails with status 409 if the job has another
+// version by now. The version 0 matches any.
 func (c *Client) OrderDeploymentOf(ctx context.Context, name string, version uint64,
 	order DeploymentOrder) (j Job, err error) {
 	query := url.Values{}

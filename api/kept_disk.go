@@ -8,23 +8,23 @@ import (
 
 // KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a root volume.
 type KeptDisk struct {
-	ID         string `json:"id"`   // of a root volume, the id of the volume
+	ID         string `json:"id"`   // for a root volume, this is the volume's id
 	Kind       string `json:"kind"` // local or volume
 	ProjectID  string `json:"project_id"`
-	InstanceID string `json:"instance_id"` // that had the disks; it may be deleted
-	Name       string `json:"name"`        // of that instance; in a job, of its slot
+	InstanceID string `json:"instance_id"` // the instance that had the disks, which may be deleted
+	Name       string `json:"name"`        // the name of that instance, or of its slot in a job
 	Job        string `json:"job,omitempty"`
-	Cause      string `json:"cause"` // evacuation, repair, adoption, replacement or stop
+	Cause      string `json:"cause"` // evacuation, repair, cover, adoption, replacement or stop
 	// Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
 	// the state of a TPM.
 	Disks   []string `json:"disks"`
-	SizeGiB int64    `json:"size_gib"` // of all disks; 0 for a root disk that was as large as its image
+	SizeGiB int64    `json:"size_gib"` // the sum of all disks; a root disk with the size of its image counts as 0
 	// Status is available, unreachable (until its host is back), restoring or deleting.
 	Status string `json:"status"`
 	KeptAt Time   `json:"kept_at"`
 	// Until is when the cluster deletes the disks. Without it they stay until a user deletes them.
 	Until Time   `json:"until,omitzero"`
-	Host  string `json:"host,omitempty"` // of local disks; for administrators
+	Host  string `json:"host,omitempty"` // the host that keeps local disks; only administrators see it
 }
 
 // KeptDiskRestoreRequest describes the volume that gets a kept disk. A root volume takes only Name.
@@ -43,8 +43,8 @@ type KeptDiskRestore struct {
 type DiskLoss struct {
 	ID         string `json:"id"`
 	ProjectID  string `json:"project_id"`
-	InstanceID string `json:"instance_id"` // that had the disks; it may be deleted
-	Name       string `json:"name"`        // of that instance; in a job, of its slot
+	InstanceID string `json:"instance_id"` // the instance that had the disks, which may be deleted
+	Name       string `json:"name"`        // the name of that instance, or of its slot in a job
 	Job        string `json:"job,omitempty"`
 	Cause      string `json:"cause"` // evacuation, repair or adoption
 	LostAt     Time   `json:"lost_at"`

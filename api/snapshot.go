@@ -62,7 +62,7 @@ type StateRestore struct {
 	KeptState string `json:"kept_state"`
 }
 
-// RestoreState is RestoreSnapshotWith with the whole result.
+// RestoreState restores a saved state as RestoreSnapshotWith does, and also returns the id of the kept state.
 func (c *Client) RestoreState(ctx context.Context, snapshot []byte, passphrase string,
 	o RestoreOptions) (r StateRestore, err error) {
 	response, err := c.withPassphrase(passphrase).do(ctx, http.MethodPut, snapshotPath, o.query(), snapshot)

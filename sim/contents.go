@@ -67,7 +67,7 @@ func (c *contents) noteChange(before state.Reader, index uint64, change state.Ch
 		c.current[op.InstanceID] = content(op.ID)
 	case op.Kind == instances.OpDelete && old == nil:
 		s := jobs.SlotOf(before, op.InstanceID)
-		if s != nil && s.Run == 0 && !s.Temporary && s.Task == jobs.TaskReplace && s.Repairs > 0 {
+		if s != nil && s.Run == 0 && s.Purpose != jobs.Surge && s.Task == jobs.TaskReplace && s.Repairs > 0 {
 			host := instances.GetInstance(before, op.InstanceID).HostID
 			c.replace(&replacedContent{instance: op.InstanceID, host: host, index: index, repaired: s.Name()})
 		}

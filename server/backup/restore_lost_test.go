@@ -123,6 +123,7 @@ func TestLostInstancesAndVolumesKeepTheirIDs(t *testing.T) {
 	}
 	require.Empty(t, c.restoreLost(api.LostRestoreRequest{}))
 	c.core.Write(func(tx *state.Txn) { images.DropImage(tx, imageID) })
+	lostHost, lostGeneration := c.host, c.volume(spare).Generation
 	c.loseHost()
 
 	want := map[string]string{string(spare): api.LostRestoring, diskOf(saved): api.LostRestoring,
@@ -155,6 +156,8 @@ func TestLostInstancesAndVolumesKeepTheirIDs(t *testing.T) {
 	c.must(nil)
 	require.Equal(t, volumes.Available, c.volume(spare).Status)
 	require.Equal(t, volumes.InUse, c.volume(structs.VolumeID(diskOf(saved))).Status)
+	require.Greater(t, volumes.AssignmentOf(c.core.Stale(), lostHost, spare).Renewed, lostGeneration,
+		"the lost host must set its copy aside")
 }
 
 func TestLostListsARestoreThatBrokeOff(t *testing.T) {

@@ -294,3 +294,14 @@ func TestPolicySkipsAndExcludes(t *testing.T) {
 	require.Len(t, c.round(), 1)
 	require.Equal(t, p.Exclude, c.record(c.complete(id, "data")).Content.LeftOut)
 }
+
+// The upgrade records an earlier loss late, and the backups of that time do not say when they began.
+func TestLastBackupBeforeALossFromBeforeTheUpgrade(t *testing.T) {
+	t.Parallel()
+	older := func(id structs.InstanceBackupID, index uint64) *backups.Backup {
+		return &backups.Backup{ID: id, CreateIndex: index, Status: backups.Available, CreatedAt: structs.Time(index)}
+	}
+	all := []*backups.Backup{older("blank", 30), older("good", 10), older("old", 5)}
+	loss := &instances.DiskLoss{Index: 20, CreateIndex: 40}
+	require.EqualValues(t, "good", lastBefore(slices.Values(all), loss).ID)
+}

@@ -306,3 +306,12 @@ func TestBuildOnALostHostIsNotRepeated(t *testing.T) {
 		require.Len(t, hosts, 1)
 	})
 }
+
+func TestRunFailsWhenItsHostShutsTheGuestDown(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(batchOf(1, api.BatchSpec{}))
+		c.report(c.instance(0), instances.InstanceSync{Power: instances.PowerShutdown, Cut: true})
+		c.pass(time.Second)
+		c.requireStates(jobs.SlotFailed)
+	})
+}

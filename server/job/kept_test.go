@@ -201,7 +201,50 @@ func TestStopShutsGuestsDownAndKeepsRootVolumes(t *testing.T) {
 	})
 }
 
-func TestExtraSlotLeavesNoRootVolume(t *testing.T) {
+// outage lets an extra slot cover for the first slot until its host returns. It returns the extra slot.
+func (c *cloud) outage() *jobs.Slot {
+	host := c.instance(0).HostID
+	c.loseHost(host)
+	c.pass(2 * time.Minute)
+	extra := c.slots()[1]
+	c.returnHost(host)
+	c.pass(2 * time.Minute)
+	c.requireStates(available)
+	return extra
+}
+
+func TestCoverLeavesItsLocalDisks(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(shopOf(1))
+		first := c.outage().InstanceID
+		c.outage()
+		last := c.outage().InstanceID
+		var kept []structs.InstanceID
+		for o := range instances.KeptOrphans(c.core.Stale()) {
+			if !o.Remove {
+				kept = append(kept, o.Guest.InstanceID)
+				require.Equal(t, instances.CauseCover, o.Kept.Cause)
+				require.Equal(t, o.Kept.At.Add(instances.KeptFor), o.Kept.Until)
+			}
+		}
+		require.ElementsMatch(t, []structs.InstanceID{first, last}, kept)
+		require.Empty(t, c.losses())
+	})
+}
+
+func TestCoverLeavesAtMostTwoRootVolumes(t *testing.T) {
+	inCloud(t, func(t *testing.T, c *cloud) {
+		c.run(replacedAtOnce(1))
+		for range jobs.MaxKeptRoots {
+			require.Equal(t, available, c.outage().State)
+		}
+		require.Contains(t, c.outage().Reason, "has 2 kept root volumes")
+		require.Len(t, c.keptRoots(), 2)
+		require.EqualValues(t, instances.CauseCover, c.keptRoots()[0].Cause)
+	})
+}
+
+func TestSurgeLeavesNoRootVolume(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud) {
 		spec := replacedAtOnce(1)
 		spec.Groups[0].Budget = &api.BudgetSpec{MaxUnavailable: "0", MaxSurge: "1"}

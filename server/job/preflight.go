@@ -70,7 +70,7 @@ func (p *preflight) present(slot *jobs.Slot) *jobs.Slot {
 func (p *preflight) replace(ctx context.Context, slot *jobs.Slot, version uint64) error {
 	slot = p.present(slot)
 	if ins := instances.GetInstance(p.sim.State(), slot.InstanceID); ins != nil && !ins.Deleted() {
-		if err := checkKeptRoots(p.sim.State(), slot, ins); err != nil {
+		if err := slot.CheckKeptRoots(p.sim.State(), ins); err != nil && !ins.LaunchedAt.IsZero() {
 			return err
 		}
 		if err := p.sim.Delete(ctx, ins); err != nil {
@@ -100,16 +100,6 @@ func (p *preflight) replace(ctx context.Context, slot *jobs.Slot, version uint64
 		return err
 	}
 	return p.allocateFloatingIPs(ctx, p.present(slot), slot.Ports)
-}
-
-// checkKeptRoots refuses a replacement that would keep one more root volume than a slot may have.
-func checkKeptRoots(rd state.Reader, slot *jobs.Slot, ins *instances.Instance) error {
-	kept := slot.KeptRoots(rd)
-	if len(kept) < jobs.MaxKeptRoots || slot.RootToKeep(rd, ins) == nil {
-		return nil
-	}
-	return conflict("the slot has %d kept root volumes: see `kilonova kept-disk list`, and delete or restore one",
-		len(kept))
 }
 
 // allocateFloatingIPs gives the new ports of a slot their floating IPs. A port that it has kept is no worse off

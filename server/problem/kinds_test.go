@@ -23,6 +23,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges/gaugestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -290,4 +291,14 @@ func TestNearlyFullHost(t *testing.T) {
 	all := c.all()
 	require.Len(t, all, 1)
 	require.Equal(t, "The disk of host node-x is nearly full: /d is small", all[0].What)
+}
+
+func TestOlderHostThatRunsAReplacedGuest(t *testing.T) {
+	t.Parallel()
+	c := newCloud(t)
+	c.put("orphans", &instances.Orphan{HostID: "x", Kept: &instances.Kept{ID: "k", ProjectID: "p"},
+		Guest: instances.Guest{InstanceID: "1", Power: instances.PowerRunning}})
+	c.addHost(func(h *instances.Host) { h.Format = fsm.FormatKeeping - 1 })
+	require.Len(t, c.all(), 1)
+	require.Contains(t, c.all()[0].What, "stops it only after its upgrade")
 }

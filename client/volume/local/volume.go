@@ -101,6 +101,9 @@ func (v *vol) generation() uint64 {
 // adopt takes a layout unless its generation is outdated. Layouts of one generation may arrive in
 // any order, except that those of Follow are the newest.
 func (v *vol) adopt(l *volumes.Layout, newest bool) error {
+	if err := v.setAside(l.Renewed); err != nil {
+		return err
+	}
 	seen := v.generation()
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -29,6 +29,7 @@ type Cause string
 const (
 	CauseEvacuation Cause = "evacuation" // the instance was built again on another host
 	CauseRepair     Cause = "repair"     // a job has replaced the instance, because it had failed
+	CauseCover      Cause = "cover"      // a job has removed the extra slot that did the work of a lost one
 	CauseAdoption   Cause = "adoption"   // an administrator has chosen another guest of the instance
 	// A user has asked for the other two. They keep only root volumes, and are no losses.
 	CauseReplacement Cause = "replacement" // a deployment or a restart has replaced the instance

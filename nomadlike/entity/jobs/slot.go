@@ -63,6 +63,16 @@ const (
 	GuestHealthy
 )
 
+// Purpose is the reason for the instance of an extra slot.
+type Purpose uint8
+
+// The purposes of an instance.
+const (
+	Regular Purpose = iota // it was not created for an extra slot, or the slot is not extra any more
+	Surge                  // the job's file asks for it during a change, with max_surge
+	Cover                  // it has done the work of a lost slot
+)
+
 // Slot is the place of one instance in a group.
 type Slot struct {
 	structs.Meta
@@ -92,8 +102,8 @@ type Slot struct {
 	Corrects bool `codec:"corr,omitempty"`
 	// Found is what its guest was made from, if its host knows that better than a restored instance.
 	Found *instances.GuestContent `codec:"found,omitempty"`
-	// Temporary says that its instance was created for an extra slot, and that the slot is still extra.
-	Temporary bool `codec:"tmp,omitempty"`
+	// Purpose says why the slot has an instance beyond the count of its group.
+	Purpose Purpose `codec:"for,omitempty"`
 }
 
 // Prior is what a slot had before a Change.
@@ -180,6 +190,11 @@ var slotTable = state.NewTable("job_slots", (*Slot).id,
 	state.NewIndex("volume", func(v *Slot, keys *state.Keys) {
 		for _, own := range v.Volumes {
 			keys.Add(string(own.ID))
+		}
+	}),
+	state.NewIndex("covered", func(v *Slot, keys *state.Keys) {
+		if v.Covered {
+			keys.Add(string(v.ProjectID), v.Job, v.Group)
 		}
 	}),
 	state.NewIndex("troubled", func(v *Slot, keys *state.Keys) {

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
@@ -18,19 +19,48 @@ import (
 // a job can create by itself.
 const MaxKeptRoots = 2
 
-// lasting reports whether the slot's disks are meant to last. The disks of runs and of extra slots are temporary.
+// lasting reports whether the slot's disks are meant to last. A job's file asks for the short life of the disks of
+// runs and of a surge.
 func (s *Slot) lasting(r state.Reader) bool {
-	return s.Run == 0 && !s.Temporary && settings.Reached(r, fsm.FormatKeeping) && !oldfault.On(oldfault.RepairErases)
+	return s.Run == 0 && s.Purpose != Surge && settings.Reached(r, fsm.FormatKeeping) &&
+		!oldfault.On(oldfault.RepairErases)
 }
 
-// InRepair reports whether the slot's instance is replaced because it has failed.
-func (s *Slot) InRepair(r state.Reader) bool {
-	return s.Task == TaskReplace && s.Repairs > 0 && s.lasting(r)
+// nextPurpose returns the purpose of an instance that the slot gets now.
+func (s *Slot) nextPurpose(r state.Reader) Purpose {
+	switch {
+	case !s.IsExtra(Get(r, s.Key)) || !settings.Reached(r, fsm.FormatKeeping):
+		return Regular
+	case slotTable.First(r, "covered", string(s.ProjectID), s.Job, s.Group) != nil:
+		return Cover
+	}
+	return Surge
 }
 
-// KeepsLocalDisks reports whether the local disks stay when the slot's instance is deleted. ref may be nil.
-func (s *Slot) KeepsLocalDisks(r state.Reader, ref *instances.SlotRef) bool {
-	return s.InRepair(r) || (ref != nil && ref.ForResize && s.lasting(r))
+// markCovers makes all extra instances of a group covers when one of its slots is lost. They are interchangeable, so
+// the instance of a surge may be the one that stays.
+func markCovers(tx *state.Txn, j *Job, lost *Slot) {
+	count := j.Count(lost.Group)
+	for i := count.Slots; i < count.Slots+count.Extra; i++ {
+		extra := GetSlot(tx, j.Key, instances.SlotRef{Group: lost.Group, Index: i})
+		if extra != nil && extra.Index != lost.Index && extra.Purpose == Surge {
+			extra.change(tx, func(s *Slot) { s.Purpose = Cover })
+		}
+	}
+}
+
+// KeepsLocalDisks returns the reason why the local disks stay when the job deletes the slot's instance, or "" if they
+// do not stay. ref may be nil.
+func (s *Slot) KeepsLocalDisks(r state.Reader, ref *instances.SlotRef) instances.Cause {
+	switch {
+	case !s.lasting(r):
+		return ""
+	case s.Task == TaskReplace && s.Repairs > 0, ref != nil && ref.ForResize:
+		return instances.CauseRepair
+	case s.Task == TaskRetire && s.Purpose == Cover && Get(r, s.Key).Goal == Running:
+		return instances.CauseCover
+	}
+	return ""
 }
 
 // KeptRoots returns the kept root volumes of the slot's earlier instances.
@@ -45,9 +75,19 @@ func keptRoots(r state.Reader, j *Job, scope ...string) []*volumes.KeptRoot {
 	})
 }
 
-// RootToKeep returns the root volume that a replacement of the slot's instance would keep, or nil.
-func (s *Slot) RootToKeep(r state.Reader, ins *instances.Instance) *volumes.Attachment {
-	if !s.lasting(r) || ins.LaunchedAt.IsZero() || Get(r, s.Key).DeletesVolumes() {
+// CheckKeptRoots returns KindConflict if the slot has MaxKeptRoots volumes, and the deletion of ins would add another.
+func (s *Slot) CheckKeptRoots(r state.Reader, ins *instances.Instance) error {
+	kept := s.KeptRoots(r)
+	if len(kept) < MaxKeptRoots || s.rootToKeep(r, ins) == nil {
+		return nil
+	}
+	return structs.Errorf(structs.KindConflict, "the slot has %d kept root volumes: see `kilonova kept-disk list`, and "+
+		"delete or restore one", len(kept))
+}
+
+// rootToKeep returns the root volume that a replacement of the slot's instance would keep, or nil.
+func (s *Slot) rootToKeep(r state.Reader, ins *instances.Instance) *volumes.Attachment {
+	if !s.lasting(r) || Get(r, s.Key).DeletesVolumes() {
 		return nil
 	}
 	root := volumes.RootDisk(r, ins.ID)
@@ -59,16 +99,16 @@ func (s *Slot) RootToKeep(r state.Reader, ins *instances.Instance) *volumes.Atta
 
 // keepRoot is part of the deletion of the slot's instance. It keeps the root volume if the job deletes the instance.
 func (s *Slot) keepRoot(tx *state.Txn, now structs.Time) {
-	root := s.RootToKeep(tx, instances.GetInstance(tx, s.InstanceID))
-	if root == nil || s.Task < TaskReplace {
+	ins := instances.GetInstance(tx, s.InstanceID)
+	root := s.rootToKeep(tx, ins)
+	if root == nil || ins.LaunchedAt.IsZero() || s.Task < TaskReplace {
 		return
 	}
 	cause := instances.CauseReplacement
 	if s.Task == TaskRetire {
 		cause = instances.CauseStop
-	} else if s.InRepair(tx) {
-		cause = instances.CauseRepair
 	}
+	cause = cmp.Or(s.KeepsLocalDisks(tx, nil), cause)
 	volumes.KeepRoot(tx, root, volumes.KeptRoot{ProjectID: s.ProjectID, Job: s.Job, Slot: s.Name(),
 		Cause: string(cause), At: now})
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -21,7 +20,9 @@ func align(tx *state.Txn, j *Job, s Slot) {
 		wanted = s.End == "" && !GetRun(tx, s.Key, s.Run).Cancelled
 		kept = wanted
 	}
-	s.Temporary = s.Temporary && s.IsExtra(j)
+	if !s.IsExtra(j) {
+		s.Purpose = Regular
+	}
 	if s.InstanceID == "" && !kept {
 		deletePorts(tx, &s, j.UpdatedAt)
 	}
@@ -52,7 +53,7 @@ func align(tx *state.Txn, j *Job, s Slot) {
 	}
 	if old := GetSlot(tx, s.Key, s.Ref()); old == nil || old.Status != s.Status || old.InstanceID != s.InstanceID ||
 		len(old.Ports) != len(s.Ports) || len(old.Volumes) != len(s.Volumes) || old.Released != s.Released ||
-		old.Temporary != s.Temporary {
+		old.Purpose != s.Purpose {
 		putSlot(tx, &s)
 	}
 }
@@ -121,7 +122,13 @@ func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports [
 	s, d := *old, CurrentDeployment(tx, Get(tx, old.Key))
 	s.InstanceID, s.Version, s.Since, s.ExitCode, s.Log = ins.ID, ref.Version, tx.Index(), nil, nil
 	s.Health = Health{Boot: old.Health.Boot + 1}
-	s.Temporary = s.IsExtra(Get(tx, s.Key)) && settings.Reached(tx, fsm.FormatKeeping)
+	s.Purpose = s.nextPurpose(tx)
+	if s.Purpose == Cover {
+		// Without this, a host that fails again and again would leave any number of volumes.
+		if err := s.CheckKeptRoots(tx, ins); err != nil {
+			return err
+		}
+	}
 	s.Status = Status{State: SlotStarting, Repairs: old.Repairs, Covered: old.Covered,
 		Trial: d.Active() && d.Version == ref.Version}
 	if len(old.Ports)+len(old.Volumes) > 0 && s.Run == 0 { // they may be those of another version
@@ -245,6 +252,9 @@ func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 		s.Leave = ""
 	case s.Trial && s.State == SlotAvailable && s.Task != NoTask && u.Status.Task == NoTask:
 		s.Health = Health{Boot: s.Health.Boot + 1} // its checks have passed before the changes in place
+	}
+	if u.Status.Covered && !s.Covered {
+		markCovers(tx, j, &s)
 	}
 	if s.Status = u.Status; len(u.Log) > 0 {
 		s.Log = u.Log

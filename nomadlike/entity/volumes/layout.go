@@ -28,6 +28,9 @@ type Layout struct {
 	// Filling marks the target of a move. A hypervisor may copy the holes of a volume as data, so the
 	// store turns writes of zeros into holes.
 	Filling bool `codec:"fill,omitempty" since:"11" json:",omitempty"`
+	// Renewed is the generation at which the volume was created again from a backup, because its hosts were lost. A
+	// copy with a lower generation has data that the volume lacks, so its host sets it aside.
+	Renewed uint64 `codec:"rn,omitempty" since:"19" json:",omitempty"`
 }
 
 // Copy is the data of a volume on one host.

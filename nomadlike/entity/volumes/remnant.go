@@ -21,6 +21,8 @@ type Remnant struct {
 	Shared string `codec:"sh,omitempty"`
 	// Further says that the host had a remnant of the volume in another store when this one was made.
 	Further bool `codec:"f,omitempty" since:"11"`
+	// Renewed is that of the volume's Layout.
+	Renewed uint64 `codec:"rn,omitempty" since:"19"`
 }
 
 var remnantTable = state.NewTable("volume_remnants", func(v *Remnant) []string {
@@ -79,16 +81,16 @@ func Remnants(r state.Reader, h structs.HostID) iter.Seq[*Remnant] {
 // those that join it. Either state of the volume may be nil.
 func leaveRemnants(tx *state.Txn, before, after *Volume) {
 	var old, involved []structs.HostID
-	var generation uint64
+	var generation, renewed uint64
 	if before != nil {
 		old, generation = before.Involved(), before.Generation
 	}
 	if after != nil {
-		involved, generation = after.Involved(), after.Generation
+		involved, generation, renewed = after.Involved(), after.Generation, after.Renewed
 	}
 	for _, h := range old {
 		if !slices.Contains(involved, h) && GetStore(tx, h, before.Store) != nil {
-			m := &Remnant{HostID: h, VolumeID: before.ID, Store: before.Store, Generation: generation}
+			m := &Remnant{HostID: h, VolumeID: before.ID, Store: before.Store, Generation: generation, Renewed: renewed}
 			if after == nil && h == before.Engine {
 				m.Shared = before.Shared
 			}
@@ -104,7 +106,7 @@ func leaveRemnants(tx *state.Txn, before, after *Volume) {
 
 // layout returns the layout with which the host removes the remnant.
 func (m *Remnant) layout() Layout {
-	l := Layout{ID: m.VolumeID, Store: m.Store, Generation: m.Generation}
+	l := Layout{ID: m.VolumeID, Store: m.Store, Generation: m.Generation, Renewed: m.Renewed}
 	if m.Shared != "" {
 		l.Shared, l.Engine = m.Shared, m.HostID
 	}

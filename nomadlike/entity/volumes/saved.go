@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -111,6 +113,10 @@ func Renew(tx *state.Txn, v *Volume, from *SavedDisk, sizeGiB int64, requestID s
 		setSnapshotStatus(tx, s.ID, Error, now)
 	}
 	v.overrule(tx)
+	failedHere := v.NoData && len(v.Copies) > 0 // its copies are those of a failed creation
+	if !failedHere && settings.Reached(tx, fsm.FormatKeeping) {
+		v.Renewed = v.Generation
+	}
 	v.Copies, v.Engine = nil, ""
 	v.Status, v.Migration = Creating, ""
 	v.SizeGiB, v.Unmeasured = max(v.SizeGiB, sizeGiB), false

@@ -110,7 +110,7 @@ func keepGuest(tx *state.Txn, ins *instances.Instance, host structs.HostID, gene
 		kept.Name, kept.Job = slot.Name(), slot.Job
 	}
 	// The owner cannot fetch the disks of a host that is down, so those have no time limit.
-	if cause == instances.CauseRepair && instances.GetHost(tx, host).Reachable() {
+	if (cause == instances.CauseRepair || cause == instances.CauseCover) && instances.GetHost(tx, host).Reachable() {
 		kept.Until = now.Add(instances.KeptFor)
 	}
 	o := &instances.Orphan{HostID: host, Kept: kept}
@@ -129,13 +129,17 @@ func recordLoss(tx *state.Txn, ins *instances.Instance, cause instances.Cause, i
 	instances.PutDiskLoss(tx, loss)
 }
 
-// keepRepaired is part of the deletion of an instance. If a job replaces the instance because it or its resize has
-// failed, it records the loss, keeps the guests that have local data, and returns their hosts. These must yet stop the
-// guests. ref is nil if a user deletes the instance.
+// keepRepaired is part of the deletion of an instance. If a job deletes the instance in the course of a repair, it
+// keeps the guests that have local data, and returns their hosts. These must yet stop the guests. ref is nil if a user
+// deletes the instance.
 func keepRepaired(tx *state.Txn, ins *instances.Instance, ref *instances.SlotRef,
 	now structs.Time) (hosts []structs.HostID, err error) {
 	slot := jobs.SlotOf(tx, ins.ID)
-	if slot == nil || !slot.KeepsLocalDisks(tx, ref) || ins.LaunchedAt.IsZero() {
+	if slot == nil || ins.LaunchedAt.IsZero() {
+		return nil, nil
+	}
+	cause := slot.KeepsLocalDisks(tx, ref)
+	if cause == "" {
 		return nil, nil
 	}
 	if ins.HasDataOnHost() && instances.GetHost(tx, ins.HostID) != nil {
@@ -150,12 +154,14 @@ func keepRepaired(tx *state.Txn, ins *instances.Instance, ref *instances.SlotRef
 			return nil, structs.Errorf(structs.KindNotSupported, "its host cannot keep its disks: have an "+
 				"administrator upgrade the host")
 		}
-		keepGuest(tx, ins, host, ins.Generation, instances.CauseRepair, now)
+		keepGuest(tx, ins, host, ins.Generation, cause, now)
 	}
 	if len(hosts) > 0 {
-		keepOrphansOfMoves(tx, ins, instances.CauseRepair, now)
+		keepOrphansOfMoves(tx, ins, cause, now)
 	}
-	recordLoss(tx, ins, instances.CauseRepair, tx.Index(), now)
+	if cause == instances.CauseRepair { // the end of a cover gives no instance blank disks
+		recordLoss(tx, ins, cause, tx.Index(), now)
+	}
 	thinOut(tx, slot)
 	return hosts, nil
 }

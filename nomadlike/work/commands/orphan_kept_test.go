@@ -132,6 +132,24 @@ func TestUpgradeKeepsTheDisksOfEarlierEvacuations(t *testing.T) {
 	w.check()
 }
 
+func TestUpgradeKeepsTheDisksOfAnEvacuationThatRuns(t *testing.T) {
+	t.Parallel()
+	w := emptyWorld(t, fsm.FormatVersions).withHosts(2)
+	ids, err := w.create(1)
+	require.NoError(t, err)
+	w.settle()
+	w.lose(firstHost)
+	w.confirmOff(firstHost)
+	_, err = w.start(ids[0], instances.OpEvacuate)
+	require.NoError(t, err)
+	commit(w, settings.FormatRaise, &settings.FormatRaiseRequest{Format: fsm.FormatKeeping})
+	w.settle()
+	w.backAll()
+	require.Contains(t, w.hosts[firstHost].guests, ids[0])
+	require.Len(t, w.losses(), 1)
+	w.check()
+}
+
 func TestAdoptionKeepsTheGuestThatItReplaces(t *testing.T) {
 	t.Parallel()
 	w, id := activeInstance(t)

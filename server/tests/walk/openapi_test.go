@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/native"
@@ -27,6 +28,7 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 	services := slices.Clone(w.services) // the handler has the original
 	w.visitAll(w.plan(slices.DeleteFunc(services, func(s *httpapi.Service) bool { return s.Name != "native" })))
 	w.recoverLostVolume()
+	w.restoreKeptRoot()
 	require.Equal(t, openapitest.NeedAgents, w.described.WithoutSuccess())
 }
 
@@ -50,6 +52,15 @@ func (w *walk) recoverLostVolume() {
 	a := w.send(request{method: http.MethodPut, path: "/v1/volumes/lost/recover", body: `{"host": "second"}`,
 		token: w.vars[shared]["root"]})
 	require.Equal(t, http.StatusOK, a.Code, a.Body.String())
+}
+
+// restoreKeptRoot needs a root volume that a job has kept, which no request makes.
+func (w *walk) restoreKeptRoot() {
+	mark := &volumes.KeptRoot{VolumeID: "kept", ProjectID: structs.ProjectID(w.vars[own]["project"])}
+	w.core.Write(func(tx *state.Txn) { tx.Undo([]state.Change{{Table: "kept_root_volumes", Before: mark}}) })
+	a := w.send(request{method: http.MethodPost, path: "/v1/kept-disks/kept/restore", body: `{}`,
+		token: w.vars[shared]["root"]})
+	require.Equal(w.t, http.StatusAccepted, a.Code, a.Body.String())
 }
 
 func TestOpenAPICheckCanFail(t *testing.T) {

@@ -85,7 +85,7 @@ export interface BundleCertificate {
   pem: string;
 }
 
-/** List has texts. A struct refers to it by a pointer, so that programs can still compare the struct with ==. */
+/** List is a list of strings. Structs hold a pointer to it, so that programs can compare them with ==. */
 export type List = string[];
 
 /** Backup is a backup of an instance with all its disks, of a volume that no guest used, or of the cloud. */
@@ -190,8 +190,8 @@ export interface BackupPolicySpec {
   tag?: string;
   /** also the cloud and detached volumes; for administrators */
   all_projects?: boolean;
-  /** Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give those of
-   * hosts and projects. */
+  /** Exclude has the ids of instances and volumes that the policy leaves out. Administrators may also give the
+   * ids of hosts and projects. */
   exclude?: List;
 }
 
@@ -236,8 +236,8 @@ export interface CloudRestoreRequest {
   at?: Time;
   /** "" is any that the server has */
   target?: string;
-  /** AllowDamaged accepts a backup in which the data of images or objects is damaged. Only a cluster that
-   * needs Replace needs it. */
+  /** AllowDamaged accepts a backup in which the data of images or objects is damaged. An empty cluster accepts
+   * such a backup without it. */
   allow_damaged?: boolean;
   /** Replace accepts that the cluster has instances, volumes or buckets, and loses all changes since the backup. */
   replace?: boolean;
@@ -254,7 +254,7 @@ export interface CloudRestore {
   files: number;
   /** such files that the backup lacks, or has with damage */
   missing: number;
-  /** KeptState is as in StateRestore. */
+  /** KeptState is the id under which the servers keep the replaced state. It is "" if they could not keep it. */
   kept_state: string;
   /** Running counts the operations that ran at the time of the backup. Most of them have failed. */
   running_operations: number;
@@ -1097,7 +1097,7 @@ export interface Job {
   rollout?: RolloutMark;
   /** Warnings says which of its versions cannot be built, and why. Lists and stale reads have none. */
   warnings?: string[];
-  /** KeptDisks are those of its earlier instances. */
+  /** KeptDisks lists the disks that the job's earlier instances have left. */
   kept_disks?: KeptDisk[];
   /** Index is the log index of the answer, after which a blocking read waits for a change. */
   index?: number;
@@ -1221,7 +1221,7 @@ export interface ScaleRequest {
 /** RevertRequest names the version to go back to; 0 is the newest stable one before the present one. */
 export interface RevertRequest {
   version?: number;
-  /** CheckIndex is that of the revert's JobPlan. With it, the revert gets status 409 if the job has changed. */
+  /** CheckIndex comes from the plan of the revert. If it is set and the job has changed, the status is 409. */
   check_index?: string;
 }
 
@@ -1592,29 +1592,29 @@ export interface ParsedJob {
 
 /** KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a root volume. */
 export interface KeptDisk {
-  /** of a root volume, the id of the volume */
+  /** for a root volume, this is the volume's id */
   id: string;
   /** local or volume */
   kind: string;
   project_id: string;
-  /** that had the disks; it may be deleted */
+  /** the instance that had the disks, which may be deleted */
   instance_id: string;
-  /** of that instance; in a job, of its slot */
+  /** the name of that instance, or of its slot in a job */
   name: string;
   job?: string;
-  /** evacuation, repair, adoption, replacement or stop */
+  /** evacuation, repair, cover, adoption, replacement or stop */
   cause: string;
   /** Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
    * the state of a TPM. */
   disks: string[];
-  /** of all disks; 0 for a root disk that was as large as its image */
+  /** the sum of all disks; a root disk with the size of its image counts as 0 */
   size_gib: number;
   /** Status is available, unreachable (until its host is back), restoring or deleting. */
   status: string;
   kept_at: Time;
   /** Until is when the cluster deletes the disks. Without it they stay until a user deletes them. */
   until?: Time;
-  /** of local disks; for administrators */
+  /** the host that keeps local disks; only administrators see it */
   host?: string;
 }
 
@@ -1637,9 +1637,9 @@ export interface KeptDiskRestore {
 export interface DiskLoss {
   id: string;
   project_id: string;
-  /** that had the disks; it may be deleted */
+  /** the instance that had the disks, which may be deleted */
   instance_id: string;
-  /** of that instance; in a job, of its slot */
+  /** the name of that instance, or of its slot in a job */
   name: string;
   job?: string;
   /** evacuation, repair or adoption */

@@ -1,0 +1,56 @@
+package local
+
+import (
+	"context"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+)
+
+func TestCopyFromBeforeARestoreIsSetAside(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, nil, "a")
+	storetest.Fill(t, l.Attach("a"), 0, 7)
+	l.Detach("a")
+	l.cluster.Stop("a")
+	l.Update(func(layout *volumes.Layout) {
+		layout.Generation++
+		layout.Renewed, layout.Engine, layout.Copies = layout.Generation, "b", []volumes.Copy{{HostID: "b"}}
+	})
+	l.Must("b", storetest.Create(volume.Source{}))
+
+	l.cluster.Start("a")
+	l.Must("a", storetest.Delete)
+	found, err := l.cluster.Store("a").List(t.Context())
+	require.NoError(t, err)
+	found = slices.DeleteFunc(found, func(f volume.Found) bool { return f.SizeGiB == 0 })
+	require.Len(t, found, 1)
+	require.NotEqual(t, l.ID, found[0].ID)
+
+	// The host can take a copy of the restored volume.
+	l.Update(func(layout *volumes.Layout) {
+		layout.Copies = append(layout.Copies, volumes.Copy{HostID: "a", Stale: true})
+	})
+	l.waitForSync()
+	storetest.Expect(t, l.Attach("a"), 0, 0)
+
+	dir, _ := l.cluster.Dirs("a")
+	files, err := filepath.Glob(filepath.Join(dir, string(found[0].ID), "*.raw"))
+	require.NoError(t, err)
+	require.Len(t, files, 1)
+	out, err := exec.CommandContext(t.Context(), "qemu-io", "-f", "raw", "-c", "read -P 7 0 512", files[0]).Output()
+	require.NoError(t, err, "%s", out)
+
+	// This is the assignment that `operator unknown-data delete` makes.
+	l.Must("a", func(ctx context.Context, s volume.Store, _ *volumes.Layout) error {
+		return s.Delete(ctx, &volumes.Layout{ID: found[0].ID, Generation: found[0].Generation})
+	})
+	require.NoFileExists(t, files[0])
+}

@@ -14,8 +14,8 @@ func init() {
 			name: "operator unknown-data list", usage: "[options]", agent: true, output: true, run: listUnknownData,
 			synopsis: "List data that the state does not name",
 			prose: "Lists the volumes on hosts, and the data of images and objects on servers and in buckets, that " +
-				"the state does not name. It stays until it is deleted, and returns with a state that has it. For " +
-				"administrators.",
+				"the state does not name. It stays until it is deleted. Data that is newer than a restored state " +
+				"returns with a state that has it. For administrators.",
 		}
 	})
 	register(func() *definition {

@@ -17,8 +17,8 @@ import (
 // The invariants about the data of instances.
 const (
 	// Data that no user has deleted is on a host, as the guest of its instance or as an orphan. The exception is the
-	// local disks that a job's repair has replaced, unless they are the oldest or the newest of their slot. Those stay
-	// for seven days, which no run lasts.
+	// local disks that a job's repair has replaced or a cover has left, unless they are the oldest or the newest of
+	// their slot. Those stay for seven days, which no run lasts.
 	dataReachable invariant = "data-reachable"
 	// An instance that got blank disks has the record of a loss until its owner acknowledges that, and the record is a
 	// problem in `status`.
@@ -48,6 +48,7 @@ type replacedContent struct {
 	// covers the data, and unreported if it covers the record of the loss.
 	repaired                string
 	dispensable, unreported bool
+	cover                   bool // the instance was a cover, whose end is no loss
 	deleted, acknowledged   bool // by a user
 }
 
@@ -67,9 +68,13 @@ func (c *contents) noteChange(before state.Reader, index uint64, change state.Ch
 		c.current[op.InstanceID] = content(op.ID)
 	case op.Kind == instances.OpDelete && old == nil:
 		s := jobs.SlotOf(before, op.InstanceID)
-		if s != nil && s.Run == 0 && s.Purpose != jobs.Surge && s.Task == jobs.TaskReplace && s.Repairs > 0 {
-			host := instances.GetInstance(before, op.InstanceID).HostID
-			c.replace(&replacedContent{instance: op.InstanceID, host: host, index: index, repaired: s.Name()})
+		if s != nil && s.Run == 0 && s.Purpose != jobs.Surge {
+			repair := s.Task == jobs.TaskReplace && s.Repairs > 0
+			cover := s.Task == jobs.TaskRetire && s.Purpose == jobs.Cover && jobs.Get(before, s.Key).Goal == jobs.Running
+			if repair || cover {
+				c.replace(&replacedContent{instance: op.InstanceID, index: index, repaired: s.Name(), unreported: cover,
+					cover: cover, host: instances.GetInstance(before, op.InstanceID).HostID})
+			}
 		}
 		delete(c.current, op.InstanceID)
 	}
@@ -83,7 +88,7 @@ func (c *contents) replace(lost *replacedContent) {
 	var older, olderLoss bool
 	for _, r := range c.replaced {
 		if lost.repaired != "" && r.repaired == lost.repaired {
-			r.dispensable, r.unreported = r.dispensable || older, r.unreported || olderLoss
+			r.dispensable, r.unreported = r.dispensable || older, r.unreported || (olderLoss && !lost.cover)
 			older = older || (!r.deleted && !r.dispensable)
 			olderLoss = olderLoss || (!r.acknowledged && !r.unreported)
 		}
@@ -128,7 +133,7 @@ func (c *contents) checkExpiry(after state.Reader, change state.Change, saved *s
 		}
 	}
 	for _, r := range c.replaced {
-		if r.content == data && !r.acknowledged {
+		if r.content == data && !r.acknowledged && !r.cover {
 			return fmt.Errorf("%s was the last backup of what %s has lost at #%d", old.ID, r.instance, r.index)
 		}
 	}

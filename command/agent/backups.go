@@ -46,6 +46,7 @@ func (a *agent) newBackups() error {
 			return err
 		}
 		all, targets.Default = append(all, local), cmp.Or(targets.Default, local.Name)
+		targets.Local = local.Name
 	}
 	for _, o := range all {
 		t, err := target.New(o)

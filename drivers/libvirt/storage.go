@@ -51,7 +51,7 @@ func (c *StorageConfig) setDefaults() {
 
 // reserve returns the bytes that must stay free in a storage of a size.
 func (c *StorageConfig) reserve(total int64) int64 {
-	return max(diskspace.Space{Total: total}.Reserve(), c.MinFreeMiB*mib)
+	return diskspace.ReserveOr(total, c.MinFreeMiB*mib)
 }
 
 func (c *StorageConfig) check() error {

@@ -27,6 +27,9 @@ type Space struct{ Total, Free int64 }
 // file system of less than 768 MiB keeps a third.
 func (s Space) Reserve() int64 { return min(max(s.Total/10, min(s.Total/3, 256*mib)), 2048*mib) }
 
+// ReserveOr returns the reserve of a disk of total bytes, or an operator's own reserve if that is larger.
+func ReserveOr(total, own int64) int64 { return max(Space{Total: total}.Reserve(), own) }
+
 // Warning returns the free bytes below which the reserve is so near that an operator should act.
 func (s Space) Warning() int64 { return s.Reserve() * 3 / 2 }
 
@@ -40,7 +43,7 @@ func (s Space) Exhausted(bytes int64) bool { return s.Free-bytes < s.Reserve()/8
 // Check returns a FullError unless bytes fit beside the reserve. keep is an operator's own reserve, which
 // counts if it is larger.
 func (s Space) Check(bytes, keep int64) error {
-	keep = max(keep, s.Reserve())
+	keep = ReserveOr(s.Total, keep)
 	if s.Free-bytes < keep {
 		return &FullError{Needed: bytes, Free: s.Free, Reserve: keep}
 	}

@@ -21,7 +21,7 @@ var (
 	freeingWords   = []string{"delete", "remove", "revoke", "purge", "cancel", "abort", "release", "detach", "quota"}
 	urgentCommands = []string{"user-login", "totp-use", "trust-use", "user-write", "operation-create",
 		"instance-lock", "instance-lifecycle", "instance-reset", "host-admin", "host-fence", "drain-start",
-		"backup-begin", "disk-loss-acknowledge", "console-token-create"}
+		"backup-begin", "disk-loss-acknowledge", "console-token-create", "project-write", "take-over"}
 )
 
 // checkRoom refuses a user's request that would make the state grow while too few servers have room for that.

@@ -16,8 +16,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 // onSmallDisk returns a single server whose data directory is a file system of 200 MiB.
@@ -42,6 +44,14 @@ func secret(n int) *jobs.Secret {
 }
 
 func asUser(t *testing.T) context.Context { return nomadlike.WithUserWrite(t.Context()) }
+
+// A purge first disables its project, and a restored cloud deletes no backup before its take-over.
+func TestFirstStepsOfDeletionsPassAFullDisk(t *testing.T) {
+	t.Parallel()
+	require.True(t, passesFullDisk(identities.ProjectWrite.Type, nil))
+	require.True(t, passesFullDisk(commands.TakeOver.Type, nil))
+	require.False(t, passesFullDisk(jobs.SecretPut.Type, nil))
+}
 
 func TestFullDiskAllowsDeletions(t *testing.T) {
 	t.Parallel()

@@ -103,7 +103,8 @@ func Issue(ctx context.Context, core nomadlike.Core, c policy.Caller,
 	if err := Authorize(c, RuleIssue); err != nil {
 		return nil, "", err
 	}
-	id, now := uuid.New(), time.Now()
+	id, now := uuid.New(), core.WallClock().Now()
+	_, trusted := core.WallClock().Trusted()
 	template, err := req.template(now)
 	if err != nil {
 		return nil, "", err
@@ -130,7 +131,8 @@ func Issue(ctx context.Context, core nomadlike.Core, c policy.Caller,
 			Usage: cmp.Or(req.Usage, authorities.Client), UserID: holder, DER: der, CreatedAt: structs.TimeOf(now),
 			NotAfter: structs.TimeOf(template.NotAfter)}
 		root = entry.PEM
-		_, err = authorities.Issue.Propose(ctx, core, &authorities.IssueRequest{Authority: entry, Certificate: issued})
+		_, err = authorities.Issue.Propose(ctx, core,
+			&authorities.IssueRequest{Authority: entry, Certificate: issued, KeepExpired: !trusted})
 		return &issued, err
 	})
 	return issued, root, err

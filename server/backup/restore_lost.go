@@ -200,8 +200,7 @@ func (r *rescue) volume(ctx context.Context, v *volumes.Volume) (item api.LostRe
 	m, err := r.choose(ctx, backups.WithVolume(r.rd, v.ID), &item)
 	if err == nil && m == nil {
 		item.Status = api.LostNoBackup
-		neverCreated := v.NoData && (v.Store == "" || len(v.Copies) > 0)
-		return item, !neverCreated
+		return item, !v.NeverCreated()
 	}
 	if err := cmp.Or(err, commands.CheckRenewal(r.rd, v)); err != nil || r.dryRun {
 		return conclude(item, err), true

@@ -14,6 +14,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/volume"
@@ -158,6 +159,12 @@ func TestLostInstancesAndVolumesKeepTheirIDs(t *testing.T) {
 	require.Equal(t, volumes.InUse, c.volume(structs.VolumeID(diskOf(saved))).Status)
 	require.Greater(t, volumes.AssignmentOf(c.core.Stale(), lostHost, spare).Renewed, lostGeneration,
 		"the lost host must set its copy aside")
+	c.core.Write(func(tx *state.Txn) {
+		h := instances.GetHost(tx, lostHost).Copy()
+		h.Format = fsm.FormatKeeping - 1
+		volumes.HostChanged(tx, h.ForVolumes(), c.now())
+	})
+	require.Nil(t, volumes.AssignmentOf(c.core.Stale(), lostHost, spare), "an older agent would delete the copy")
 }
 
 func TestLostListsARestoreThatBrokeOff(t *testing.T) {

@@ -305,3 +305,13 @@ func TestLastBackupBeforeALossFromBeforeTheUpgrade(t *testing.T) {
 	loss := &instances.DiskLoss{Index: 20, CreateIndex: 40}
 	require.EqualValues(t, "good", lastBefore(slices.Values(all), loss).ID)
 }
+
+func TestUpgradeLeavesAnOperatorsTargetThatIsNamedLocal(t *testing.T) {
+	t.Parallel()
+	nas, err := target.New(target.Options{Name: "local-nas", Dir: t.TempDir(), Passphrase: []byte("passphrase")})
+	require.NoError(t, err)
+	targets, p := &Targets{Own: []*target.Target{nas}}, &backups.Policy{Target: "local-nas", Inherited: true}
+	require.Equal(t, "local-nas", targets.Of(p))
+	targets.Local = "local-nas"
+	require.Empty(t, targets.Of(p))
+}

@@ -107,7 +107,7 @@ func (s *Service) beginRun(ctx context.Context, l duty.Lead, rd state.Reader, r 
 	owner := policy.Caller{ProjectID: r.ProjectID, RequestID: "req-" + nomadlike.NewUUID()}
 	op := newOperation(owner, structs.InstanceID(r.ID), instances.OpSaveBackup)
 	op.Args.Reason = fmt.Sprintf("The backup policy %s is due.", r.policy.Name)
-	req := s.newRun(r.Source, r.policy.Target, op)
+	req := s.newRun(r.Source, s.Targets.Of(r.policy), op)
 	req.Backup.PolicyID, req.Backup.PolicyName = r.policy.ID, r.policy.Name
 	req.Backup.AllProjects = r.policy.AllProjects
 	// Without a server that has the default target, the run is refused, and those of other policies go on.

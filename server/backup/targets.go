@@ -18,6 +18,8 @@ type Targets struct {
 	Own []*target.Target
 	// Default names the one of Own for requests that name none; "" if there is none.
 	Default string
+	// Local is the name of the target in the server's data directory, if it has one.
+	Local string
 	// ServerID names this server.
 	ServerID structs.ServerID
 	// Peers returns the RPC addresses of the other servers, which Pool calls. It may be nil.
@@ -32,6 +34,17 @@ func (t *Targets) own(name string) (*target.Target, error) {
 		return nil, structs.Errorf(structs.KindNotSupported, "the server has no backup target %.80q", name)
 	}
 	return t.Own[i], nil
+}
+
+// Of returns the name of a policy's target, or "" if the policy follows the default.
+func (t *Targets) Of(p *backups.Policy) string {
+	if !p.Inherited {
+		return p.Target
+	}
+	if _, err := t.own(p.Target); err != nil || p.Target == t.Local {
+		return ""
+	}
+	return p.Target
 }
 
 // folderKinds has the name that targets have for each kind of backup.

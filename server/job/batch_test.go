@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -271,8 +272,16 @@ func TestRunsGoInTheOrderOfTheirEndsAndLeaveTheirKeys(t *testing.T) {
 		require.NotNil(t, jobs.GetRun(c.core.Stale(), shop, 1))
 		require.Nil(t, jobs.GetRun(c.core.Stale(), shop, 2))
 		require.Equal(t, uint64(2), dispatch("short-0"))
+
+		step := time.Duration(0)
+		c.core.Guard = clock.New(func() time.Time { return time.Now().Add(step) }, "")
+		step = 48 * time.Hour
+		dispatch("")
+		require.Equal(t, uint64(2), dispatch("short-0"), "the clock is wrong")
+		step = 0
 		c.pass(25 * time.Hour)
-		require.Equal(t, uint64(26), dispatch("short-0"))
+		dispatch("")
+		require.Equal(t, uint64(28), dispatch("short-0"))
 	})
 }
 

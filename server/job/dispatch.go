@@ -59,8 +59,12 @@ func (s *Service) Dispatch(ctx context.Context, caller policy.Caller, name strin
 				return err
 			}
 		}
-		run, err = jobs.RunStart.Propose(ctx, s.core, &jobs.RunRequest{Run: jobs.Run{Key: j.Key, Version: v.Number,
-			Parameters: parameters, Payload: r.Payload, IdempotencyKey: r.IdempotencyKey, CreatedAt: s.Compute.Time()}})
+		request := &jobs.RunRequest{Run: jobs.Run{Key: j.Key, Version: v.Number, Parameters: parameters,
+			Payload: r.Payload, IdempotencyKey: r.IdempotencyKey, CreatedAt: s.Compute.Time()}}
+		if now, ok := s.core.WallClock().Trusted(); ok {
+			request.Trusted = structs.TimeOf(now)
+		}
+		run, err = jobs.RunStart.Propose(ctx, s.core, request)
 		return err
 	})
 	return run, err

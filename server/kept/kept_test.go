@@ -129,3 +129,15 @@ func TestRestoredStateExpiresNothing(t *testing.T) {
 	require.NoError(t, expire(t.Context(), c.core))
 	require.Equal(t, "available", c.status())
 }
+
+func TestOlderHostGetsNoVolumeFromAKeptDisk(t *testing.T) {
+	c := newCloud(t, func(*instances.Kept) {})
+	c.core.Write(func(tx *state.Txn) {
+		h := instances.GetHost(tx, c.host).ForVolumes()
+		h.Format--
+		volumes.HostChanged(tx, h, 1)
+	})
+	id, err := c.restore(member, api.KeptDiskRestoreRequest{})
+	require.NoError(t, err)
+	require.Equal(t, volumes.Error, volumes.GetVolume(c.core.Stale(), id).Status)
+}

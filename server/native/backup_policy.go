@@ -56,6 +56,7 @@ const maxOverdueShown = 100
 // viewWholePolicy adds the state of the sources that the caller may see.
 func (s *service) viewWholePolicy(st state.Reader, p *backups.Policy, c policy.Caller) *api.BackupPolicy {
 	v, admin := viewBackupPolicy(p, c.IsAdmin()), c.IsAdmin()
+	v.Target = s.opts.Backups.Targets.Of(p)
 	now := s.opts.Backups.Now()
 	v.NextRun.Time = backup.NextRun(p, now)
 	for standing := range backup.Standings(st, p, now) {

@@ -1,6 +1,8 @@
 package problem
 
 import (
+	"time"
+
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -19,6 +21,19 @@ func ofDiskLosses(rd state.Reader, _ structs.Time) (all []problem) {
 			p.what = "Slot " + l.Name + " of job " + l.Job + " has lost its disks in a repair"
 		}
 		all = append(all, p)
+	}
+	return all
+}
+
+// ofCoverDisks tells the owner of a job that the data of a cover will be deleted.
+func ofCoverDisks(rd state.Reader, _ structs.Time) (all []problem) {
+	for o := range instances.KeptOrphans(rd) {
+		if k := o.Kept; k.Cause == instances.CauseCover && k.Until != 0 && !o.Remove {
+			all = append(all, problem{key: key{coverDisks, k.ProjectID, k.Name}, since: k.At,
+				what: "The disks of slot " + k.Name + ", which has covered for a lost slot, stay until " +
+					k.Until.Time().UTC().Format(time.DateOnly),
+				next: command("kept-disk list"), nextOutside: command("kept-disk list -all-projects")})
+		}
 	}
 	return all
 }

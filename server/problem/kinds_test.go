@@ -124,7 +124,11 @@ var causes = map[*Kind]func(*cloud){
 	hostUnhealthy: func(c *cloud) {
 		c.addHost(func(h *instances.Host) { h.FailedChecks = []instances.FailedCheck{{Blocks: "volumes"}} })
 	},
-	disksLost:   func(c *cloud) { c.put("disk_losses", &instances.DiskLoss{InstanceID: "1", ProjectID: "p"}) },
+	disksLost: func(c *cloud) { c.put("disk_losses", &instances.DiskLoss{InstanceID: "1", ProjectID: "p"}) },
+	coverDisks: func(c *cloud) {
+		c.put("orphans", &instances.Orphan{HostID: "h", Kept: &instances.Kept{ID: "k", ProjectID: "p", Name: "shop-web-1",
+			Cause: instances.CauseCover, Until: now()}})
+	},
 	hostOrphans: func(c *cloud) { c.put("orphans", &instances.Orphan{HostID: "h"}) },
 	drainStuck: func(c *cloud) {
 		c.addHost(func(h *instances.Host) { h.Disabled = true })

@@ -47,6 +47,7 @@ var (
 	balancerDown     = newKind("balancer-down", api.SeverityCritical)
 	regionHeld       = newKind("region-held", api.SeverityCritical)
 
+	coverDisks         = newKind("cover-disks", api.SeverityWarning)
 	diskFull           = newKind("disk-full", api.SeverityWarning)
 	clockJumped        = newKind("clock-jumped", api.SeverityWarning)
 	dutyFailing        = newKind("duty-failing", api.SeverityWarning)

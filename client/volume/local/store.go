@@ -179,7 +179,7 @@ func (s *Store) Info(context.Context) (*volumes.StoreInfo, error) {
 	if err != nil {
 		return nil, volume.Classify(err)
 	}
-	reserve := max(diskspace.Space{Total: total}.Reserve(), s.cfg.ReserveGiB*gib)
+	reserve := diskspace.ReserveOr(total, s.cfg.ReserveGiB*gib)
 	return &volumes.StoreInfo{Kind: "local", TotalGiB: total / gib, FreeGiB: max(free-reserve, 0) / gib,
 		Replicates: s.cfg.Address.IsValid()}, nil
 }

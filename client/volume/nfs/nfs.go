@@ -120,7 +120,7 @@ func (d *directory) Info(ctx context.Context) (*volumes.StoreInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	reserve := max(diskspace.Space{Total: total}.Reserve(), d.cfg.ReserveGiB*gib)
+	reserve := diskspace.ReserveOr(total, d.cfg.ReserveGiB*gib)
 	return &volumes.StoreInfo{Kind: "nfs", Shared: id, TotalGiB: total / gib, FreeGiB: max(free-reserve, 0) / gib}, nil
 }
 

@@ -77,6 +77,8 @@ var errChanged = structs.Changedf("The project's CA was changed meanwhile.")
 type IssueRequest struct {
 	Authority   Authority   `codec:"a"`
 	Certificate Certificate `codec:"c"`
+	// KeepExpired is set while the server distrusts its clock. Forgetting a certificate would undo its revocation.
+	KeepExpired bool `codec:"k,omitempty" since:"19,drop"`
 }
 
 // Issue applies an IssueRequest.
@@ -89,7 +91,7 @@ var Issue = fsm.RegisterOnce(680, "authority-issue", func(tx *state.Txn, r *Issu
 		return none, errChanged
 	}
 	for _, old := range slices.Collect(Certificates(tx, c.ProjectID)) {
-		if old.NotAfter < c.CreatedAt {
+		if old.NotAfter < c.CreatedAt && !r.KeepExpired {
 			forget(tx, old)
 		}
 	}

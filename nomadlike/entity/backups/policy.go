@@ -33,6 +33,8 @@ type Policy struct {
 	// AllProjects also selects the cloud itself, and the volumes that no guest uses.
 	AllProjects bool         `codec:"all,omitempty"`
 	CreatedAt   structs.Time `codec:"created"`
+	// Inherited says that Target may be a default which an earlier format has stored in the policy.
+	Inherited bool `codec:"inh,omitempty" since:"19"`
 	// Exclude has the ids of instances, volumes, projects and hosts that the policy leaves out.
 	Exclude []string `codec:"ex,omitempty" since:"19"`
 	// AskedAt is when a user has last asked for a run outside of the schedule, and AskedIndex is the log index of that.
@@ -45,13 +47,13 @@ func (p *Policy) Excludes(ids ...string) bool {
 	return slices.ContainsFunc(ids, func(id string) bool { return slices.Contains(p.Exclude, id) })
 }
 
-// followDefaultTarget frees the policies from the target in a server's data directory. Earlier formats stored the
-// default in each policy.
-func followDefaultTarget(tx *state.Txn) {
+// markInherited marks the policies whose target may be the one in a server's data directory. Only a server knows
+// whether an operator has given such a name to another target.
+func markInherited(tx *state.Txn) {
 	for _, old := range slices.Collect(Policies(tx)) {
 		if old.Target == "local" || strings.HasPrefix(old.Target, "local-") {
 			p := *old
-			p.Target = ""
+			p.Inherited = true
 			policyTable.Put(tx, &p)
 		}
 	}
@@ -139,7 +141,7 @@ func deletePolicy(tx *state.Txn, id string) {
 }
 
 func init() {
-	settings.OnFormat(fsm.FormatKeeping, followDefaultTarget)
+	settings.OnFormat(fsm.FormatKeeping, markInherited)
 	identities.OnProjectPurge(func(tx *state.Txn, id structs.ProjectID) {
 		for _, p := range slices.Collect(PoliciesOf(tx, id)) {
 			deletePolicy(tx, p.ID)

@@ -10,7 +10,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// KeptFor is how long a host keeps the local disks that a job's repair has replaced.
+// KeptFor is how long a host keeps the local disks that a job's repair has replaced, or that a cover has left.
 const KeptFor = 7 * 24 * time.Hour
 
 // DisksInherited is the Outcome.Data of an evacuation's StepSpawn if the new guest has the data of all local disks.

@@ -107,5 +107,6 @@ func (i *Instance) RootDevice(r state.Reader) string {
 
 // ForVolumes returns the host as its stores know it.
 func (h *Host) ForVolumes() volumes.Host {
-	return volumes.Host{ID: h.ID, Name: h.Name, Zone: h.Zone, Down: h.Status == HostDown || h.ForcedDown}
+	return volumes.Host{ID: h.ID, Name: h.Name, Zone: h.Zone, Down: h.Status == HostDown || h.ForcedDown,
+		Format: h.Format}
 }

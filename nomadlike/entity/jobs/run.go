@@ -97,6 +97,8 @@ func RunSlots(r state.Reader, run *Run) iter.Seq[*Slot] {
 // the run, and with KindQuota if the job has too many open runs or slots.
 type RunRequest struct {
 	Run Run `codec:"r"`
+	// Trusted is the time by which old idempotency keys are forgotten. It is 0 while the server distrusts its clock.
+	Trusted structs.Time `codec:"t,omitempty" since:"19,drop"`
 }
 
 // RunStart starts a run and returns it. For a repeated key or scheduled time it returns the first run, or
@@ -111,6 +113,9 @@ var RunStart = fsm.RegisterOnce(385, "job-run-start", func(tx *state.Txn, r *Run
 	}
 	if run.ScheduledAt != 0 && run.ScheduledAt <= old.LastLaunch && !misdated(tx, old.LastLaunch, run.CreatedAt) {
 		return nil, nil
+	}
+	if r.Trusted != 0 {
+		forgetDispatches(tx, run.Key, r.Trusted.Add(-keyLife))
 	}
 	j := *old
 	j.LastLaunch = cmp.Or(run.ScheduledAt, j.LastLaunch)
@@ -198,6 +203,8 @@ func finishRuns(tx *state.Txn, k Key, now structs.Time) {
 			return cmp.Or(run.EndedAt, math.MaxInt64)
 		}
 		slices.SortStableFunc(runs, func(a, b *Run) int { return cmp.Compare(end(a), end(b)) })
+	}
+	if keepsGuests(tx) && !settings.Reached(tx, fsm.FormatKeeping) {
 		forgetDispatches(tx, k, now.Add(-keyLife))
 	}
 	kept, slots := 0, 0

@@ -19,8 +19,8 @@ import (
 // a job can create by itself.
 const MaxKeptRoots = 2
 
-// lasting reports whether the slot's disks are meant to last. A job's file asks for the short life of the disks of
-// runs and of a surge.
+// lasting reports whether the slot's disks are meant to last. The disks of batch runs and of max_surge
+// instances are temporary.
 func (s *Slot) lasting(r state.Reader) bool {
 	return s.Run == 0 && s.Purpose != Surge && settings.Reached(r, fsm.FormatKeeping) &&
 		!oldfault.On(oldfault.RepairErases)
@@ -37,14 +37,24 @@ func (s *Slot) nextPurpose(r state.Reader) Purpose {
 	return Surge
 }
 
-// markCovers makes all extra instances of a group covers when one of its slots is lost. They are interchangeable, so
-// the instance of a surge may be the one that stays.
-func markCovers(tx *state.Txn, j *Job, lost *Slot) {
-	count := j.Count(lost.Group)
-	for i := count.Slots; i < count.Slots+count.Extra; i++ {
-		extra := GetSlot(tx, j.Key, instances.SlotRef{Group: lost.Group, Index: i})
-		if extra != nil && extra.Index != lost.Index && extra.Purpose == Surge {
-			extra.change(tx, func(s *Slot) { s.Purpose = Cover })
+// markCovers makes all extra instances of a group covers when one of its slots is lost. The group removes extra slots
+// from the highest index, so any of them may end up as the cover, even one that is about to go.
+func markCovers(tx *state.Txn, lost *Slot) {
+	for s := range GroupSlots(tx, lost.Key, 0, lost.Group) {
+		if s.Purpose == Surge && s.Index != lost.Index {
+			s.change(tx, func(s *Slot) { s.Purpose = Cover })
+		}
+	}
+}
+
+func init() { settings.OnFormat(fsm.FormatKeeping, markEarlierExtras) }
+
+// markEarlierExtras gives a purpose to the extra instances that were created under an older format.
+func markEarlierExtras(tx *state.Txn) {
+	for s := range slotTable.All(tx) {
+		count := Get(tx, s.Key).Count(s.Group)
+		if s.Run == 0 && s.InstanceID != "" && s.Index >= count.Slots && s.Index < count.Slots+count.Extra {
+			s.change(tx, func(s *Slot) { s.Purpose = s.nextPurpose(tx) })
 		}
 	}
 }

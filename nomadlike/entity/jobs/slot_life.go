@@ -123,7 +123,7 @@ func Fill(tx *state.Txn, ref instances.SlotRef, ins *instances.Instance, ports [
 	s.InstanceID, s.Version, s.Since, s.ExitCode, s.Log = ins.ID, ref.Version, tx.Index(), nil, nil
 	s.Health = Health{Boot: old.Health.Boot + 1}
 	s.Purpose = s.nextPurpose(tx)
-	if s.Purpose == Cover {
+	if s.Purpose == Cover && old.Version == 0 {
 		// Without this, a host that fails again and again would leave any number of volumes.
 		if err := s.CheckKeptRoots(tx, ins); err != nil {
 			return err
@@ -254,7 +254,7 @@ func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 		s.Health = Health{Boot: s.Health.Boot + 1} // its checks have passed before the changes in place
 	}
 	if u.Status.Covered && !s.Covered {
-		markCovers(tx, j, &s)
+		markCovers(tx, &s)
 	}
 	if s.Status = u.Status; len(u.Log) > 0 {
 		s.Log = u.Log

@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -53,7 +52,7 @@ func AssignmentOf(r state.Reader, host structs.HostID, id structs.VolumeID) *Ass
 		all = append(all, v.targetAssignment(r, host))
 	}
 	for _, m := range volumeRemnants(r, host, id) {
-		if m.Shared == "" || !backups.AwaitsTakeOver(r) {
+		if !m.waits(r) {
 			all = append(all, &Assignment{Layout: m.layout(), Remove: true})
 		}
 	}

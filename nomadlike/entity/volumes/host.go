@@ -17,6 +17,8 @@ type Host struct {
 	Name string
 	Zone string
 	Down bool
+	// Format is the highest log format that its agent knows.
+	Format fsm.Format
 }
 
 // RegisterStores stores what a host reports about its stores. One that it no longer has stays while
@@ -68,6 +70,7 @@ func updateStores(tx *state.Txn, h Host, now structs.Time) (turned bool) {
 	for _, old := range slices.Collect(HostStores(tx, h.ID)) {
 		s := *old
 		s.Host, s.Zone = h.Name, h.Zone
+		s.Outdated = h.Format < fsm.FormatKeeping && settings.Reached(tx, fsm.FormatKeeping)
 		if down := h.Down || s.Missing; down != (s.DownAt != 0) {
 			if s.DownAt, turned = 0, true; down {
 				s.DownAt = max(now, 1)

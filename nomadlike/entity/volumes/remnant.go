@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -21,7 +22,7 @@ type Remnant struct {
 	Shared string `codec:"sh,omitempty"`
 	// Further says that the host had a remnant of the volume in another store when this one was made.
 	Further bool `codec:"f,omitempty" since:"11"`
-	// Renewed is that of the volume's Layout.
+	// Renewed is Layout.Renewed. The host sets an older copy aside instead of deleting it.
 	Renewed uint64 `codec:"rn,omitempty" since:"19"`
 }
 
@@ -102,6 +103,15 @@ func leaveRemnants(tx *state.Txn, before, after *Volume) {
 			deleteRemnant(tx, h, after.ID, after.Store)
 		}
 	}
+}
+
+// waits reports whether the host must not remove the remnant yet, because that could destroy data.
+func (m *Remnant) waits(r state.Reader) bool {
+	if m.Shared != "" {
+		return backups.AwaitsTakeOver(r)
+	}
+	s := GetStore(r, m.HostID, m.Store)
+	return m.Renewed != 0 && s != nil && s.Outdated
 }
 
 // layout returns the layout with which the host removes the remnant.

@@ -100,6 +100,9 @@ func (v *Volume) Lost(gone func(structs.HostID) bool) bool {
 	return v.NoData || !slices.ContainsFunc(v.Copies, func(c Copy) bool { return !gone(c.HostID) })
 }
 
+// NeverCreated reports whether a volume has no data because its creation has failed.
+func (v *Volume) NeverCreated() bool { return v.NoData && (v.Store == "" || len(v.Copies) > 0) }
+
 // Renew creates a lost volume again from a disk of sizeGiB in a backup. It keeps its id, key and attachments.
 func Renew(tx *state.Txn, v *Volume, from *SavedDisk, sizeGiB int64, requestID string, now structs.Time) error {
 	if err := from.check(tx); err != nil {
@@ -113,8 +116,7 @@ func Renew(tx *state.Txn, v *Volume, from *SavedDisk, sizeGiB int64, requestID s
 		setSnapshotStatus(tx, s.ID, Error, now)
 	}
 	v.overrule(tx)
-	failedHere := v.NoData && len(v.Copies) > 0 // its copies are those of a failed creation
-	if !failedHere && settings.Reached(tx, fsm.FormatKeeping) {
+	if !v.NeverCreated() && settings.Reached(tx, fsm.FormatKeeping) {
 		v.Renewed = v.Generation
 	}
 	v.Copies, v.Engine = nil, ""

@@ -29,6 +29,8 @@ type wish struct {
 	zone    string   // "" is any
 	hints   Hints
 	beside  []*Store // of the other copies
+	// ofKept says that the volume is created from a kept disk.
+	ofKept bool
 }
 
 // refusal returns why a store cannot have the copy, or "". It names no host, because users read it.
@@ -50,6 +52,8 @@ func (w *wish) refusal(s *Store) string {
 	case slices.Contains(w.hints.Avoid, s.HostID),
 		len(w.hints.Hosts) > 0 && !slices.Contains(w.hints.Hosts, s.HostID):
 		return "is excluded by a hint or an earlier failure"
+	case w.ofKept && s.Outdated:
+		return "is on a host that must be upgraded first"
 	case !s.hasRoom(w.sizeGiB):
 		return "has no room"
 	case w.t.copies(s) > 1 && !s.Replicates:
@@ -176,6 +180,7 @@ func routeSource(tx *state.Txn, j *Job, now structs.Time) {
 func schedule(r state.Reader, v *Volume, near structs.HostID) *structs.Error {
 	j := &v.Jobs[0]
 	w := wish{t: GetType(r, v.TypeID), sizeGiB: v.SizeGiB, zone: j.Zone}
+	w.ofKept = j.Saved != nil && j.Saved.KeptID != ""
 	if j.Hints != nil {
 		w.hints = Hints{Hosts: j.Hints.Hosts, Avoid: slices.Concat(j.Hints.Avoid, j.Failed)}
 	}

@@ -60,6 +60,8 @@ type Store struct {
 	DisabledReason string       `codec:"why,omitempty"`
 	// Frozen makes the API refuse to delete the store's volumes, and to take or delete their snapshots.
 	Frozen bool `codec:"frz,omitempty" since:"10"`
+	// Outdated says that the host's agent can neither read kept disks nor set a copy aside.
+	Outdated bool `codec:"old,omitempty" since:"19"`
 	// PromisedGiB and Volumes count the copies in the store.
 	PromisedGiB int64        `codec:"pr"`
 	Volumes     int64        `codec:"nv"`

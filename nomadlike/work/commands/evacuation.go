@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/operation"
 )
 
 // This file lets an evacuation begin in the states that Nova refuses, although they have lost their meaning when the
@@ -37,9 +38,13 @@ func confirmsFirst(r state.Reader, ins *instances.Instance) bool {
 }
 
 // confirmForEvacuation begins the confirmation, which keeps the arguments of the evacuation for evacuateConfirmed.
-func confirmForEvacuation(tx *state.Txn, ins *instances.Instance,
+func confirmForEvacuation(tx *state.Txn, ins *instances.Instance, t *operation.Table,
 	r *instances.OperationCreateRequest) (structs.OperationID, error) {
 	op := r.Operation
+	// The confirmation cannot be undone, so what would refuse the evacuation must do that now.
+	if err := protectGuests(tx, ins, t, new(op)); err != nil {
+		return "", err
+	}
 	op.Kind = instances.OpConfirmResize
 	op.Args.PriorVM, op.Args.ThenEvacuate = ins.VM, true
 	if err := prepareEnd(tx, ins, &op, r.Now); err != nil {

@@ -68,7 +68,7 @@ func applyOperationCreate(tx *state.Txn, r *instances.OperationCreateRequest) (s
 		return "", err
 	}
 	if t.FromDown && confirmsFirst(tx, ins) {
-		return confirmForEvacuation(tx, ins, r)
+		return confirmForEvacuation(tx, ins, t, r)
 	} else if t.FromDown {
 		ins = withoutPause(tx, ins)
 	}

@@ -19,19 +19,33 @@ import (
 
 // This file has one rule: when the cluster gives an instance or a slot blank disks, it keeps the old guest as a kept
 // orphan, and records the loss for the owner. That happens in an evacuation, when a job repairs a slot, and
-// when an adoption replaces a guest.
+// when an adoption replaces a guest. The guest of a cover is kept too, but no instance has lost its disks then.
 
-func init() { settings.OnFormat(fsm.FormatKeeping, keepEarlierEvacuations) }
+func init() {
+	settings.OnFormat(fsm.FormatKeeping, keepEarlierEvacuations)
+	settings.OnFormat(fsm.FormatKeeping, markOutdatedStores)
+}
+
+// markOutdatedStores sets Store.Outdated for the hosts that have registered under an older format.
+func markOutdatedStores(tx *state.Txn) {
+	for _, h := range slices.Collect(instances.Hosts(tx)) {
+		volumes.HostChanged(tx, h.ForVolumes(), h.UpdatedAt)
+	}
+}
 
 // keepEarlierEvacuations applies the rule to evacuations that have begun under an older format: those that still run,
 // and those whose hosts have not returned.
 func keepEarlierEvacuations(tx *state.Txn) {
 	for _, op := range slices.Collect(instances.ActiveOperations(tx)) {
 		ins := instances.GetInstance(tx, op.InstanceID)
-		if op.Kind == instances.OpEvacuate && ins != nil {
+		switch {
+		case op.Kind != instances.OpEvacuate || ins == nil || !ins.HasDataOnHost():
+		case op.OwnerID == "":
 			op = op.Copy()
-			op.Args.KeepDisks = ins.HasDataOnHost()
+			op.Args.KeepDisks = true
 			instances.PutOperation(tx, op)
+		default: // the old host has returned, and is already removing the guest
+			recordLoss(tx, ins, instances.CauseEvacuation, op.CreateIndex, op.CreatedAt)
 		}
 	}
 	for _, m := range slices.Collect(instances.Migrations(tx)) {

@@ -350,6 +350,23 @@ func TestEvacuationNeedsTheDataOfAllVolumes(t *testing.T) {
 	require.ErrorContains(t, err, "no host that is up has the data of its volume "+string(root))
 }
 
+func TestRefusedEvacuationLeavesAResizeOpen(t *testing.T) {
+	t.Parallel()
+	w := newStorageWorld(t, 2, 1)
+	id, root := w.bootFromVolume()
+	w.rest()
+	_, err := w.start(id, instances.OpMigrate)
+	require.NoError(t, err)
+	w.rest()
+	host := instances.GetInstance(w.state(), id).HostID
+	w.down(w.volume(root).Copies[0].HostID)
+	w.down(host)
+	w.confirmOff(host)
+	_, err = w.start(id, instances.OpEvacuate)
+	require.ErrorContains(t, err, "no host that is up has the data of its volume")
+	require.Equal(t, instances.VMResized, instances.GetInstance(w.state(), id).VM)
+}
+
 func TestRestoredVolumeThatHasMovedSince(t *testing.T) {
 	t.Parallel()
 	w := newStorageWorld(t, 2, 1)

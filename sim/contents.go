@@ -70,7 +70,8 @@ func (c *contents) noteChange(before state.Reader, index uint64, change state.Ch
 		s := jobs.SlotOf(before, op.InstanceID)
 		if s != nil && s.Run == 0 && s.Purpose != jobs.Surge {
 			repair := s.Task == jobs.TaskReplace && s.Repairs > 0
-			cover := s.Task == jobs.TaskRetire && s.Purpose == jobs.Cover && jobs.Get(before, s.Key).Goal == jobs.Running
+			runs := jobs.Get(before, s.Key).Goal == jobs.Running
+			cover := s.Task == jobs.TaskRetire && s.Purpose == jobs.Cover && runs
 			if repair || cover {
 				c.replace(&replacedContent{instance: op.InstanceID, index: index, repaired: s.Name(), unreported: cover,
 					cover: cover, host: instances.GetInstance(before, op.InstanceID).HostID})

@@ -25,7 +25,8 @@ func TestWrongClockForgetsNoCertificate(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	issueAndCount := func() int {
-		_, _, err := authority.Issue(t.Context(), core, member, authority.Request{Name: "laptop", PublicKey: key.Public()})
+		request := authority.Request{Name: "laptop", PublicKey: key.Public()}
+		_, _, err := authority.Issue(t.Context(), core, member, request)
 		require.NoError(t, err)
 		return len(slices.Collect(authorities.Certificates(core.Stale(), "p")))
 	}

@@ -22,7 +22,8 @@ func TestCopyFromBeforeARestoreIsSetAside(t *testing.T) {
 	l.cluster.Stop("a")
 	l.Update(func(layout *volumes.Layout) {
 		layout.Generation++
-		layout.Renewed, layout.Engine, layout.Copies = layout.Generation, "b", []volumes.Copy{{HostID: "b"}}
+		layout.Renewed = layout.Generation
+		layout.Engine, layout.Copies = "b", []volumes.Copy{{HostID: "b"}}
 	})
 	l.Must("b", storetest.Create(volume.Source{}))
 

@@ -91,7 +91,8 @@ func leaveRemnants(tx *state.Txn, before, after *Volume) {
 	}
 	for _, h := range old {
 		if !slices.Contains(involved, h) && GetStore(tx, h, before.Store) != nil {
-			m := &Remnant{HostID: h, VolumeID: before.ID, Store: before.Store, Generation: generation, Renewed: renewed}
+			m := &Remnant{HostID: h, VolumeID: before.ID, Store: before.Store, Generation: generation,
+				Renewed: renewed}
 			if after == nil && h == before.Engine {
 				m.Shared = before.Shared
 			}

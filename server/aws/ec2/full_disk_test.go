@@ -38,7 +38,8 @@ func TestActionDecidesWhatPassesAFullDisk(t *testing.T) {
 	get, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.Endpoint+query, strings.NewReader(""))
 	require.NoError(t, err)
 	keys := sdk.Credentials{AccessKeyID: c.member.Access, SecretAccessKey: c.member.Secret}
-	require.NoError(t, v4.NewSigner().SignHTTP(t.Context(), keys, get, awssign.Hash(nil), "ec2", "any-region-1", c.Now()))
+	err = v4.NewSigner().SignHTTP(t.Context(), keys, get, awssign.Hash(nil), "ec2", "any-region-1", c.Now())
+	require.NoError(t, err)
 	require.Contains(t, c.send(get).body, "the disks are full")
 
 	c.ok(c.member, "DeleteTags", "ResourceId.1", vpc, "Tag.1.Key", "a")

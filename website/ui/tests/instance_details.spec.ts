@@ -70,7 +70,7 @@ test("an instance lists its disks and snapshots, and rolls back to one", async (
 test("a rebuild offers only the instance's own image, and wants its name", async ({ page, open, cloud }) => {
   const own = await cloud.run("demo", "web");
   await cloud.sh("demo", "kilonova volume create -image kilonova-guest -size 1 root");
-  const fromVolume = await cloud.sh("demo", "kilonova instance run -t '{{.id}}' -volume root db");
+  const fromVolume = await cloud.sh("demo", "kilonova instance run -t '{{.id}}' -flavor m1.tiny -volume root db");
   for (const [id, name, chosen] of [
     [own, "web", "kilonova-guest"],
     [fromVolume, "db", "Choose an image"],

@@ -65,7 +65,8 @@ test("a host that is down is fenced and evacuated", async ({ page, open, cloud }
   await answer(page, "Fence", typed);
   await expect(region(page, "sim-1")).toContainText("by statement");
   // One refusal does not hold up the other instance, and the second attempt has only what is left.
-  await page.route("**/action", (route) => route.fulfill({ status: 409, json: { error: "not now" } }), { times: 1 });
+  const refusal = { conflictingRequest: { code: 409, message: "not now" } };
+  await page.route("**/action", (route) => route.fulfill({ status: 409, json: refusal }), { times: 1 });
   await press(page, "Evacuate…");
   await page.getByLabel("Type sim-1 to confirm").fill("sim-1");
   await press(page.getByRole("dialog"), "Evacuate");

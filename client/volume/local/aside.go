@@ -2,7 +2,6 @@ package local
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -21,10 +20,10 @@ func (v *vol) setAside(renewed uint64) error {
 		return nil
 	}
 	aside := fmt.Sprintf("%s-old-%d", v.dir, s.Generation)
-	if err := os.Rename(v.dir, aside); err != nil {
+	if err := atomicfile.Rename(v.dir, aside); err != nil {
 		return volume.Classify(err)
 	}
 	v.state.value.Store(nil)
 	v.log.Warn("keeping the data that the volume had before its restore from a backup", "dir", aside)
-	return volume.Classify(atomicfile.Sync(v.store.cfg.Dir))
+	return nil
 }

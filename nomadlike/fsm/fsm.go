@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -38,16 +39,22 @@ const MaxEntryBytes = 1 << 20
 
 type command struct {
 	name    string
-	request func() any // a new request, for tests that try every command
+	request reflect.Type
+	result  reflect.Type
 	apply   func(tx *state.Txn, body []byte) (any, error)
 }
 
 var commands = map[Type]command{}
 
-// Command is a registered command with the types of its request and its result.
+// Command is a registered command with the types of its request and its result. Its functions are fields, because
+// Go compiles the methods of a generic type again in each package that uses the type.
 type Command[Req, Resp any] struct {
 	Type Type
 	Name string
+	// Propose commits the command and returns its result.
+	Propose func(context.Context, Proposer, *Req) (Resp, error)
+	// ProposeIndex is Propose for callers that also need the log index of the change.
+	ProposeIndex func(context.Context, Proposer, *Req) (Resp, uint64, error)
 }
 
 // Proposer commits commands through the leader. Propose returns the command's result: a value of
@@ -63,17 +70,33 @@ type Encoded []byte
 // Register registers a command. It must be called during the initialization of a package and panics
 // if the number is taken. apply must be deterministic.
 func Register[Req, Resp any](typ Type, name string, apply func(*state.Txn, *Req) (Resp, error)) Command[Req, Resp] {
+	register(typ, name, reflect.TypeFor[Req](), reflect.TypeFor[Resp](), func(tx *state.Txn, req any) (any, error) {
+		return apply(tx, req.(*Req))
+	})
+	return Command[Req, Resp]{Type: typ, Name: name,
+		Propose: func(ctx context.Context, p Proposer, req *Req) (Resp, error) {
+			result, _, err := propose(ctx, p, typ, req)
+			resp, _ := result.(Resp)
+			return resp, err
+		},
+		ProposeIndex: func(ctx context.Context, p Proposer, req *Req) (Resp, uint64, error) {
+			result, index, err := propose(ctx, p, typ, req)
+			resp, _ := result.(Resp)
+			return resp, index, err
+		}}
+}
+
+func register(typ Type, name string, request, result reflect.Type, apply func(*state.Txn, any) (any, error)) {
 	if old, taken := commands[typ]; taken {
 		panic(fmt.Sprintf("fsm: type %d of %s is already %s", typ, name, old.name))
 	}
-	commands[typ] = command{name, func() any { return new(Req) }, func(tx *state.Txn, body []byte) (any, error) {
-		req := new(Req)
+	commands[typ] = command{name, request, result, func(tx *state.Txn, body []byte) (any, error) {
+		req := reflect.New(request).Interface()
 		if err := structs.Decode(body, req); err != nil {
 			return nil, structs.Errorf(structs.KindInvalid, "cannot decode %s: %w", name, err)
 		}
 		return apply(tx, req)
 	}}
-	return Command[Req, Resp]{typ, name}
 }
 
 // RegisterOnce is Register for commands that must not be repeated when it is unknown whether they
@@ -99,37 +122,28 @@ func Before(t Type, hook func(*state.Txn) error) {
 	commands[t] = c
 }
 
-// Propose commits a command and returns its result.
-func (c Command[Req, Resp]) Propose(ctx context.Context, p Proposer, req *Req) (Resp, error) {
-	r, _, err := c.ProposeIndex(ctx, p, req)
-	return r, err
-}
-
-// ProposeIndex is Propose for callers that also need the log index of the change.
-func (c Command[Req, Resp]) ProposeIndex(ctx context.Context, p Proposer, req *Req) (Resp, uint64, error) {
-	var zero Resp
+// propose commits a command, and returns its decoded result, or nil after an error.
+func propose(ctx context.Context, p Proposer, typ Type, req any) (result any, index uint64, err error) {
 	body, err := msgpack.EncodeSparse(req)
 	if err != nil {
-		return zero, 0, structs.Errorf(structs.KindInternal, "cannot encode %s: %w", c.Name, err)
+		return nil, 0, structs.Errorf(structs.KindInternal, "cannot encode %s: %w", CommandName(typ), err)
 	}
 	if b := BatchOf(ctx); b != nil {
 		p = b
 	}
-	index, v, err := p.Propose(ctx, c.Type, body)
+	index, result, err = p.Propose(ctx, typ, body)
 	if err != nil {
-		return zero, index, err
+		return nil, index, err
 	}
-	switch v := v.(type) {
-	case Resp:
-		return v, index, nil
-	case Encoded:
-		var r Resp
-		if err := structs.Decode(v, &r); err != nil {
-			return zero, index, structs.Errorf(structs.KindInternal, "cannot decode the result of %s: %w", c.Name, err)
-		}
-		return r, index, nil
+	encoded, remote := result.(Encoded)
+	if !remote {
+		return result, index, nil
 	}
-	return zero, index, nil
+	decoded := reflect.New(commands[typ].result)
+	if err := structs.Decode(encoded, decoded.Interface()); err != nil {
+		return nil, index, structs.Errorf(structs.KindInternal, "cannot decode the result of %s: %w", CommandName(typ), err)
+	}
+	return decoded.Elem().Interface(), index, nil
 }
 
 // Item is a command in a log entry.
@@ -235,7 +249,7 @@ func Types() []Type { return slices.Sorted(maps.Keys(commands)) }
 
 // NewRequest returns a pointer to an empty request of a registered command, for tools that read or
 // write logs.
-func NewRequest(t Type) any { return commands[t].request() }
+func NewRequest(t Type) any { return reflect.New(commands[t].request).Interface() }
 
 // CommandName returns the name of a command for metrics and logs.
 func CommandName(t Type) string {

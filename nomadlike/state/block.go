@@ -46,7 +46,7 @@ func (w *blockWriter) flush() {
 type leafValue interface{ string | struct{} }
 
 func writeTree[V leafValue](w *blockWriter, tree *btree.Tree[V]) {
-	for leaf := range tree.Leaves() {
+	for leaf := range btree.Leaves(tree) {
 		b := binary.AppendUvarint(w.block, uint64(len(leaf.Values)))
 		b = append(binary.AppendUvarint(b, uint64(len(leaf.Keys))), leaf.Keys...)
 		rows, _ := any(&leaf.Values).(*[]string)

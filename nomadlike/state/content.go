@@ -113,7 +113,7 @@ func (t *table) get(m *view, c *content, id string) any {
 		}
 		return c.recent.entity
 	}
-	if m.unpacked == nil || c.rows.packed.Len() == 0 {
+	if m.unpacked == nil || btree.Len(&c.rows.packed) == 0 {
 		return c.rows.get(t, id)
 	}
 	v, known := m.unpacked[rowID{t.number, id}]
@@ -146,7 +146,7 @@ func (t *table) count(r Reader, index string, prefix []string) int {
 	m := r.view()
 	m.watchTable(t.number)
 	if c := t.in(m); c != nil {
-		return c.indexes[t.position(index)].Count(t.beginningWith(nil, prefix))
+		return btree.Count(&c.indexes[t.position(index)], t.beginningWith(nil, prefix))
 	}
 	return 0
 }
@@ -175,7 +175,7 @@ func (t *table) scan(m *view, index string, keys btree.Range, yield func(any) bo
 			func(packed string) bool { return yield(t.unpack(packed)) })
 		return
 	}
-	c.indexes[t.position(index)].Each(keys, func(entry btree.Key, _ struct{}) bool {
+	btree.Each(&c.indexes[t.position(index)], keys, func(entry btree.Key, _ struct{}) bool {
 		var buffer keyBuffer
 		return yield(t.private(m, t.get(m, c, asString(idIn(entry.Append(buffer[:0]))))))
 	})
@@ -244,7 +244,7 @@ func (t *table) writable(m *view) *content {
 	if old != nil { // it has no pending write, because Commit and scan flush
 		c.rows = old.rows.clone()
 		for i := range old.indexes {
-			c.indexes[i] = old.indexes[i].Clone()
+			c.indexes[i] = btree.Clone(&old.indexes[i])
 		}
 	}
 	return c

@@ -37,7 +37,7 @@ func (s *Store) Load(r io.Reader, this Program) error { return s.restore(r, dump
 
 func (t *table) hasPacked(r Reader) bool {
 	c := t.in(r.view())
-	return c != nil && c.rows.packed.Len() > 0
+	return c != nil && btree.Len(&c.rows.packed) > 0
 }
 
 // dump writes the table to a dump.
@@ -46,8 +46,8 @@ func (t *table) dump(r Reader, w *snapshotWriter) error {
 		return t.persist(r, w)
 	}
 	c := t.in(r.view())
-	err := w.encode(&tableHeader{Name: t.name, Count: c.rows.decoded.Len(), Trees: 1 + len(c.indexes)})
-	c.rows.decoded.Each(btree.Range{}, func(_ btree.Key, v any) bool {
+	err := w.encode(&tableHeader{Name: t.name, Count: btree.Len(&c.rows.decoded), Trees: 1 + len(c.indexes)})
+	btree.Each(&c.rows.decoded, btree.Range{}, func(_ btree.Key, v any) bool {
 		err = cmp.Or(err, w.encode(v))
 		return err == nil
 	})

@@ -76,10 +76,10 @@ func (x *index) update(tree *entries, id string, old, now any, scratch *[2]Keys)
 	}
 	var buffer keyBuffer
 	for i := range before.ends {
-		tree.Delete(asString(x.appendEntry(buffer[:0], before.at(i), id)))
+		btree.Delete(tree, asString(x.appendEntry(buffer[:0], before.at(i), id)))
 	}
 	for i := range after.ends {
-		tree.Set(asString(x.appendEntry(buffer[:0], after.at(i), id)), struct{}{})
+		btree.Set(tree, asString(x.appendEntry(buffer[:0], after.at(i), id)), struct{}{})
 	}
 }
 

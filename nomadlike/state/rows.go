@@ -26,9 +26,9 @@ type rows struct {
 	next    string // the id at which pack goes on
 }
 
-func (r *rows) clone() rows { return rows{r.decoded.Clone(), r.packed.Clone(), r.next} }
+func (r *rows) clone() rows { return rows{btree.Clone(&r.decoded), btree.Clone(&r.packed), r.next} }
 
-func (r *rows) len() int { return r.decoded.Len() + r.packed.Len() }
+func (r *rows) len() int { return btree.Len(&r.decoded) + btree.Len(&r.packed) }
 
 // unpack returns nil for "".
 func (t *table) unpack(packed string) any {
@@ -41,31 +41,31 @@ func (t *table) unpack(packed string) any {
 }
 
 func (r *rows) get(t *table, id string) any {
-	if v := r.decoded.Get(id); v != nil {
+	if v := btree.Get(&r.decoded, id); v != nil {
 		return v
 	}
-	return t.unpack(r.packed.Get(id))
+	return t.unpack(btree.Get(&r.packed, id))
 }
 
 // identity returns a value that is equal only for the same version of an entity.
 func (r *rows) identity(id string) any {
-	if v := r.decoded.Get(id); v != nil {
+	if v := btree.Get(&r.decoded, id); v != nil {
 		return v
 	}
-	return r.packed.Get(id)
+	return btree.Get(&r.packed, id)
 }
 
 // write stores an entity, or removes it if v is nil. It returns the previous one, or nil.
 func (r *rows) write(t *table, id string, v any) (old any) {
 	if v == nil {
-		old = r.decoded.Delete(id)
+		old = btree.Delete(&r.decoded, id)
 	} else {
-		old = r.decoded.Set(id, v)
+		old = btree.Set(&r.decoded, id, v)
 	}
 	if old != nil {
 		return old
 	}
-	return t.unpack(r.packed.Delete(id))
+	return t.unpack(btree.Delete(&r.packed, id))
 }
 
 // each calls one of two functions for each entity in a range of ids, in their order, until it returns
@@ -73,14 +73,14 @@ func (r *rows) write(t *table, id string, v any) (old any) {
 func (r *rows) each(ids btree.Range, decoded func(any) bool, packed func(string) bool) {
 	more := true
 	packedUntil := func(to string) {
-		r.packed.Each(btree.Range{From: ids.From, To: to}, func(_ btree.Key, row string) bool {
+		btree.Each(&r.packed, btree.Range{From: ids.From, To: to}, func(_ btree.Key, row string) bool {
 			more = packed(row)
 			return more
 		})
 		ids.From = to
 	}
-	r.decoded.Each(ids, func(id btree.Key, v any) bool {
-		if r.packed.Len() > 0 && id != (btree.Key{}) {
+	btree.Each(&r.decoded, ids, func(id btree.Key, v any) bool {
+		if btree.Len(&r.packed) > 0 && id != (btree.Key{}) {
 			packedUntil(id.String())
 		}
 		more = more && decoded(v)
@@ -99,14 +99,14 @@ const packSlack = 200
 // unrelated to their age. So it seldom takes an entity that is about to be written again, and it
 // writes few nodes.
 func (r *rows) pack(keep int) {
-	if r.decoded.Len() <= keep+keep/packSlack {
+	if btree.Len(&r.decoded) <= keep+keep/packSlack {
 		return
 	}
-	for r.decoded.Len() > keep {
+	for btree.Len(&r.decoded) > keep {
 		var chosen []btree.Item[any]
-		r.decoded.Each(btree.Range{From: r.next}, func(id btree.Key, v any) bool {
+		btree.Each(&r.decoded, btree.Range{From: r.next}, func(id btree.Key, v any) bool {
 			chosen = append(chosen, btree.Item[any]{Key: id.String(), Value: v})
-			return len(chosen) < r.decoded.Len()-keep
+			return len(chosen) < btree.Len(&r.decoded)-keep
 		})
 		r.next = ""
 		for _, row := range chosen {
@@ -114,8 +114,8 @@ func (r *rows) pack(keep int) {
 			if r.next = row.Key + "\x00"; err != nil { // the next snapshot reports it
 				return
 			}
-			r.decoded.Delete(row.Key)
-			r.packed.Set(row.Key, packed)
+			btree.Delete(&r.decoded, row.Key)
+			btree.Set(&r.packed, row.Key, packed)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/state/btree"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -100,7 +101,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 				want.check(t, tx, word(), v.ID)
 			}
 			tx.Commit()
-			require.LessOrEqual(t, itemTable.untyped.in(s.newest.Load()).rows.decoded.Len(), keep)
+			require.LessOrEqual(t, btree.Len(&itemTable.untyped.in(s.newest.Load()).rows.decoded), keep)
 			if index%20 == 0 {
 				require.NoError(t, s.Load(bytes.NewReader(fileOf(t, s, writers[index/20%3])), This))
 			}
@@ -212,7 +213,7 @@ func TestReplaceKeepsALargeTablePacked(t *testing.T) {
 	s := packedItems(0)
 	tx := s.Begin(2)
 	tx.Replace(packedItems(n), index)
-	require.Less(t, itemTable.untyped.in(tx.view()).rows.decoded.Len(), n/2)
+	require.Less(t, btree.Len(&itemTable.untyped.in(tx.view()).rows.decoded), n/2)
 	require.Less(t, len(tx.journal), 10)
 	tx.Commit()
 	require.Equal(t, n, itemTable.Count(s.Snapshot(), "group", "all"))

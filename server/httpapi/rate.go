@@ -25,7 +25,14 @@ const maxBuckets = 1 << 16
 type RateLimiter struct {
 	mu        sync.Mutex
 	perMinute map[string]int
-	buckets   *simplelru.LRU[bucketKey, *rate.Limiter]
+	buckets   bucketCache
+}
+
+// bucketCache hides a generic cache, which Go would compile again in each package that imports this one.
+type bucketCache interface {
+	Get(bucketKey) (*rate.Limiter, bool)
+	Add(bucketKey, *rate.Limiter) bool
+	Len() int
 }
 
 type bucketKey struct {

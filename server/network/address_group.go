@@ -103,6 +103,6 @@ func (s *Service) changeAddresses(ctx context.Context, caller policy.Caller, act
 		if err := change(&g); err != nil {
 			return nil, err
 		}
-		return s.AddressGroups.kind.update(ctx, &g, now())
+		return s.AddressGroups.details().update(ctx, &g, now())
 	})
 }

@@ -62,36 +62,79 @@ type Given []string
 // Has reports whether the request sets an attribute.
 func (g Given) Has(name string) bool { return slices.Contains(g, name) }
 
-// Collection is all resources of one kind. T is the stored record, and S describes a resource to be
-// created or changed.
-type Collection[ID ~string, T, S any] struct {
+// Collection is all resources of one kind. T is the stored record, and S describes a resource to be created or
+// changed. It is an interface, because Go would compile the methods of a struct again for each kind, in each package
+// that imports this one.
+type Collection[ID ~string, T, S any] interface {
+	// Kind returns the name of the resources in policy rules, such as security_group.
+	Kind() string
+	// ID returns the id of a resource.
+	ID(*T) ID
+	// Record returns the part of a description that is stored.
+	Record(*S) *T
+	// Missing returns the error for a resource that does not exist, or that the caller may not see.
+	Missing(ID) error
+	// Target describes a resource to the policy.
+	Target(state.Reader, *T) policy.Target
+	// AttributeRule returns the rule of an action on an attribute, or nil if the attribute has none of its own.
+	AttributeRule(action, attribute string) *policy.Rule
+
+	// Find returns a resource that the caller may see, and the state that it was read from.
+	Find(context.Context, policy.Caller, ID) (state.Reader, *T, error)
+	// Shows reports whether the caller may see a resource, which need not be in the state any more.
+	Shows(state.Reader, policy.Caller, *T) bool
+	// List returns the resources that the caller may see and that match, without an order, and the state that they
+	// were read from.
+	List(context.Context, policy.Caller, Query[T]) (state.Reader, []*T, error)
+	// Create creates all the resources or none. As in Neutron, it checks the quota before the policy.
+	Create(context.Context, policy.Caller, []Creation[S]) ([]*T, error)
+	// CreateOne is Create for one resource.
+	CreateOne(ctx context.Context, caller policy.Caller, spec S, given ...string) (*T, error)
+	// Allow completes and checks a resource that a command of another service creates. It needs its project.
+	Allow(rd state.Reader, caller policy.Caller, spec *S, given ...string) error
+	// Update changes a resource and returns it.
+	Update(context.Context, policy.Caller, ID, Change[S]) (*T, error)
+	// Delete deletes a resource. revision is the one that it must have; nil is any.
+	Delete(ctx context.Context, caller policy.Caller, id ID, revision *int64) error
+
+	// Tags returns the tags of a resource.
+	Tags(context.Context, policy.Caller, ID) ([]string, error)
+	// ChangeTags replaces the tags of a resource by those that change returns. action is create, update or delete, and
+	// selects the policy rule. change gets its own copy, and is called again if the resource was changed meanwhile.
+	ChangeTags(ctx context.Context, caller policy.Caller, action string, id ID,
+		change func([]string) ([]string, error)) error
+
+	details() *kind[ID, T, S]
+	find(state.Reader, policy.Caller, ID) (*T, error)
+	authorize(rd state.Reader, caller policy.Caller, action string, v *T, given Given) error
+	createImplied(context.Context, policy.Caller, S) (*T, error)
+}
+
+type collection[ID ~string, T, S any] struct {
 	core nomadlike.Core
 	kind kind[ID, T, S]
 }
 
-func newCollection[ID ~string, T, S any](core nomadlike.Core, k kind[ID, T, S]) *Collection[ID, T, S] {
-	return &Collection[ID, T, S]{core, k}
+func newCollection[ID ~string, T, S any](core nomadlike.Core, k kind[ID, T, S]) Collection[ID, T, S] {
+	return &collection[ID, T, S]{core, k}
 }
 
-// Kind returns the name of the resources in policy rules, such as security_group.
-func (c *Collection[ID, T, S]) Kind() string { return c.kind.name }
+func (c *collection[ID, T, S]) details() *kind[ID, T, S] { return &c.kind }
 
-// ID returns the id of a resource.
-func (c *Collection[ID, T, S]) ID(v *T) ID { return *c.kind.id(v) }
+func (c *collection[ID, T, S]) Kind() string { return c.kind.name }
 
-// Record returns the part of a description that is stored.
-func (c *Collection[ID, T, S]) Record(s *S) *T { return c.kind.record(s) }
+func (c *collection[ID, T, S]) ID(v *T) ID { return *c.kind.id(v) }
 
-// Missing returns the error for a resource that does not exist, or that the caller may not see.
-func (c *Collection[ID, T, S]) Missing(id ID) error { return c.kind.missing(id) }
+func (c *collection[ID, T, S]) Record(s *S) *T { return c.kind.record(s) }
+
+func (c *collection[ID, T, S]) Missing(id ID) error { return c.kind.missing(id) }
 
 // common returns the attributes that all kinds share.
 func common[T any](v *T) *networks.Resource {
 	return any(v).(interface{ GetResource() *networks.Resource }).GetResource()
 }
 
-// Target describes a resource to the policy.
-func (c *Collection[ID, T, S]) Target(rd state.Reader, v *T) policy.Target {
+func (c *collection[ID, T, S]) Target(rd state.Reader, v *T) policy.Target {
 	t := policy.Target{ProjectID: common(v).ProjectID}
 	if c.kind.object != nil {
 		t.Object = c.kind.object(rd, v)
@@ -99,8 +142,7 @@ func (c *Collection[ID, T, S]) Target(rd state.Reader, v *T) policy.Target {
 	return t
 }
 
-// Find returns a resource that the caller may see, and the state that it was read from.
-func (c *Collection[ID, T, S]) Find(ctx context.Context, caller policy.Caller, id ID) (state.Reader, *T, error) {
+func (c *collection[ID, T, S]) Find(ctx context.Context, caller policy.Caller, id ID) (state.Reader, *T, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -109,7 +151,7 @@ func (c *Collection[ID, T, S]) Find(ctx context.Context, caller policy.Caller, i
 	return rd, v, err
 }
 
-func (c *Collection[ID, T, S]) find(rd state.Reader, caller policy.Caller, id ID) (*T, error) {
+func (c *collection[ID, T, S]) find(rd state.Reader, caller policy.Caller, id ID) (*T, error) {
 	v := c.kind.get(rd, id)
 	if !c.exists(v) || caller.Authorize(c.rule("get"), c.Target(rd, v)) != nil {
 		return nil, c.kind.missing(id)
@@ -117,21 +159,18 @@ func (c *Collection[ID, T, S]) find(rd state.Reader, caller policy.Caller, id ID
 	return v, nil
 }
 
-// Shows reports whether the caller may see a resource, which need not be in the state any more.
-func (c *Collection[ID, T, S]) Shows(rd state.Reader, caller policy.Caller, v *T) bool {
+func (c *collection[ID, T, S]) Shows(rd state.Reader, caller policy.Caller, v *T) bool {
 	return c.exists(v) && caller.Can(c.rule("get"), c.Target(rd, v))
 }
 
-func (c *Collection[ID, T, S]) exists(v *T) bool {
+func (c *collection[ID, T, S]) exists(v *T) bool {
 	return v != nil && (c.kind.deleted == nil || !c.kind.deleted(v))
 }
 
 // rule returns the rule of an action on the resources.
-func (c *Collection[ID, T, S]) rule(action string) *policy.Rule { return rules[action+"_"+c.kind.name] }
+func (c *collection[ID, T, S]) rule(action string) *policy.Rule { return rules[action+"_"+c.kind.name] }
 
-// AttributeRule returns the rule of an action on an attribute, or nil if the attribute has none of
-// its own.
-func (c *Collection[ID, T, S]) AttributeRule(action, attribute string) *policy.Rule {
+func (c *collection[ID, T, S]) AttributeRule(action, attribute string) *policy.Rule {
 	return rules[action+"_"+c.kind.name+":"+attribute]
 }
 
@@ -153,9 +192,7 @@ type Query[T any] struct {
 	After string
 }
 
-// List returns the resources that the caller may see and that match, without an order, and the
-// state that they were read from.
-func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q Query[T]) (state.Reader, []*T, error) {
+func (c *collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q Query[T]) (state.Reader, []*T, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -184,7 +221,7 @@ func (c *Collection[ID, T, S]) List(ctx context.Context, caller policy.Caller, q
 }
 
 // indexed returns the candidates of a query from an index, or nil if no index applies.
-func (c *Collection[ID, T, S]) indexed(rd state.Reader, caller policy.Caller, equal map[string][]string) iter.Seq[*T] {
+func (c *collection[ID, T, S]) indexed(rd state.Reader, caller policy.Caller, equal map[string][]string) iter.Seq[*T] {
 	if values, ok := equal["id"]; ok {
 		return each(values, func(id string) iter.Seq[*T] { return one(c.kind.get(rd, ID(id))) }, c.ID)
 	}
@@ -201,7 +238,7 @@ func (c *Collection[ID, T, S]) indexed(rd state.Reader, caller policy.Caller, eq
 
 // byID returns the candidates of a query with a limit in the order of their ids. It returns nil if no
 // index has that order.
-func (c *Collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Query[T]) iter.Seq[*T] {
+func (c *collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Query[T]) iter.Seq[*T] {
 	if q.Limit == 0 || c.kind.from == nil {
 		return nil
 	}
@@ -217,7 +254,7 @@ func (c *Collection[ID, T, S]) byID(rd state.Reader, caller policy.Caller, q Que
 // candidates iterates over the resources that a list without an index can have. As in Neutron, callers
 // who are neither administrators nor services get only what their project owns or may see of others,
 // whatever the policy file says.
-func (c *Collection[ID, T, S]) candidates(rd state.Reader, caller policy.Caller,
+func (c *collection[ID, T, S]) candidates(rd state.Reader, caller policy.Caller,
 	equal map[string][]string) iter.Seq[*T] {
 	if values, ok := equal["project_id"]; ok {
 		return each(values, func(p string) iter.Seq[*T] { return c.kind.owned(rd, structs.ProjectID(p)) }, c.ID)
@@ -279,8 +316,7 @@ type Creation[S any] struct {
 	Given Given
 }
 
-// Create creates all the resources or none. As in Neutron, it checks the quota before the policy.
-func (c *Collection[ID, T, S]) Create(ctx context.Context, caller policy.Caller, items []Creation[S]) ([]*T, error) {
+func (c *collection[ID, T, S]) Create(ctx context.Context, caller policy.Caller, items []Creation[S]) ([]*T, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -311,8 +347,7 @@ func (c *Collection[ID, T, S]) Create(ctx context.Context, caller policy.Caller,
 	return c.kind.create(c.borrowing(ctx, rd, specs...), specs, now())
 }
 
-// CreateOne is Create for one resource.
-func (c *Collection[ID, T, S]) CreateOne(ctx context.Context, caller policy.Caller, spec S,
+func (c *collection[ID, T, S]) CreateOne(ctx context.Context, caller policy.Caller, spec S,
 	given ...string) (*T, error) {
 	made, err := c.Create(ctx, caller, []Creation[S]{{Spec: spec, Given: given}})
 	if err != nil {
@@ -337,15 +372,14 @@ func ownProject(caller policy.Caller, p *structs.ProjectID) error {
 	return nil
 }
 
-// Allow completes and checks a resource that a command of another service creates. It needs its project.
-func (c *Collection[ID, T, S]) Allow(rd state.Reader, caller policy.Caller, spec *S, given ...string) error {
+func (c *collection[ID, T, S]) Allow(rd state.Reader, caller policy.Caller, spec *S, given ...string) error {
 	item := Creation[S]{Spec: *spec, Given: given}
 	err := c.allowCreate(rd, caller, &item)
 	*spec = item.Spec
 	return err
 }
 
-func (c *Collection[ID, T, S]) allowCreate(rd state.Reader, caller policy.Caller, item *Creation[S]) error {
+func (c *collection[ID, T, S]) allowCreate(rd state.Reader, caller policy.Caller, item *Creation[S]) error {
 	v := c.kind.record(&item.Spec)
 	if c.kind.parent != nil {
 		if err := c.kind.parent(rd, caller, v); err != nil {
@@ -362,7 +396,7 @@ func (c *Collection[ID, T, S]) allowCreate(rd state.Reader, caller policy.Caller
 }
 
 // authorize applies the rule of an action, and those of the attributes that a request sets.
-func (c *Collection[ID, T, S]) authorize(rd state.Reader, caller policy.Caller, action string, v *T,
+func (c *collection[ID, T, S]) authorize(rd state.Reader, caller policy.Caller, action string, v *T,
 	given Given) error {
 	target := c.Target(rd, v)
 	if err := caller.Authorize(c.rule(action), target); err != nil {
@@ -388,8 +422,7 @@ type Change[S any] struct {
 	Revision *int64
 }
 
-// Update changes a resource and returns it.
-func (c *Collection[ID, T, S]) Update(ctx context.Context, caller policy.Caller, id ID, change Change[S]) (*T, error) {
+func (c *collection[ID, T, S]) Update(ctx context.Context, caller policy.Caller, id ID, change Change[S]) (*T, error) {
 	return fsm.Retry(ctx, c.core, func(rd state.Reader) (*T, error) {
 		old, err := c.find(rd, caller, id)
 		if err != nil {
@@ -418,8 +451,7 @@ func checkRevision(r *networks.Resource, want *int64) error {
 	return nil
 }
 
-// Delete deletes a resource. revision is the one that it must have; nil is any.
-func (c *Collection[ID, T, S]) Delete(ctx context.Context, caller policy.Caller, id ID, revision *int64) error {
+func (c *collection[ID, T, S]) Delete(ctx context.Context, caller policy.Caller, id ID, revision *int64) error {
 	_, err := fsm.Retry(ctx, c.core, func(rd state.Reader) (fsm.None, error) {
 		old, err := c.find(rd, caller, id)
 		if err != nil {

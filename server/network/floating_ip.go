@@ -58,9 +58,9 @@ func (s *Service) floatingIPKind() kind[structs.FloatingIPID, networks.FloatingI
 
 // DeleteForwardedIP deletes a floating IP together with its port forwardings, which FloatingIPs.Delete refuses.
 func (s *Service) DeleteForwardedIP(ctx context.Context, caller policy.Caller, id structs.FloatingIPID) error {
-	withForwardings := *s.FloatingIPs
-	withForwardings.kind.inUse = nil
-	return withForwardings.Delete(ctx, caller, id, nil)
+	withForwardings := *s.FloatingIPs.details()
+	withForwardings.inUse = nil
+	return newCollection(s.core, withForwardings).Delete(ctx, caller, id, nil)
 }
 
 // checkFloatingIP refuses an association with a port that the caller may not see, that belongs

@@ -45,7 +45,7 @@ func checkQoSPolicy(rd state.Reader, caller policy.Caller, old, v *networks.QoSP
 type QoSRules = Collection[structs.QoSRuleID, networks.QoSRule, networks.QoSRule]
 
 // QoSRules returns the rules of a type. prefix is "policy" or "alias", and selects the policy rules.
-func (s *Service) QoSRules(prefix string, t networks.QoSRuleType) *QoSRules {
+func (s *Service) QoSRules(prefix string, t networks.QoSRuleType) QoSRules {
 	type entity = networks.QoSRule
 	put := func(ctx context.Context, list []entity, at structs.Time) ([]*entity, error) {
 		return networks.QoSRulePut.Propose(ctx, s.core, &networks.QoSRulePutRequest{Rules: list, Now: at})
@@ -128,7 +128,7 @@ func (s *Service) checkQoSRemoval(rd state.Reader, caller policy.Caller, id stru
 func (s *Service) addQoS() {
 	const what = "QoS policies"
 	s.QoSPolicies = newCollection(s.core, s.qosPolicyKind())
-	s.Networks.kind = withQoS(s, s.Networks.kind,
+	*s.Networks.details() = withQoS(s, *s.Networks.details(),
 		func(n *networks.Network) structs.QoSPolicyID { return n.QoSPolicyID },
 		func(rd state.Reader, n *networks.Network) error {
 			for p := range networks.NetworkPorts(rd, n.ID) {
@@ -138,11 +138,11 @@ func (s *Service) addQoS() {
 			}
 			return nil
 		})
-	s.Ports.kind = withQoS(s, s.Ports.kind, func(p *networks.Port) structs.QoSPolicyID { return p.QoSPolicyID },
+	*s.Ports.details() = withQoS(s, *s.Ports.details(), func(p *networks.Port) structs.QoSPolicyID { return p.QoSPolicyID },
 		func(rd state.Reader, p *networks.Port) error { return checkEnforced(rd, p, what) })
-	s.Routers.kind = withQoS(s, s.Routers.kind, func(v *networks.Router) structs.QoSPolicyID { return v.QoSPolicyID },
+	*s.Routers.details() = withQoS(s, *s.Routers.details(), func(v *networks.Router) structs.QoSPolicyID { return v.QoSPolicyID },
 		checkRouterHosts)
-	s.FloatingIPs.kind = withQoS(s, s.FloatingIPs.kind,
+	*s.FloatingIPs.details() = withQoS(s, *s.FloatingIPs.details(),
 		func(f *networks.FloatingIP) structs.QoSPolicyID { return f.QoSPolicyID }, checkRouterHosts)
 }
 

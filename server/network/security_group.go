@@ -134,12 +134,11 @@ func (s *Service) ReplaceRules(ctx context.Context, caller policy.Caller, list [
 		if err != nil {
 			return err
 		}
-		item := Creation[networks.SecurityGroupRule]{Spec: r}
-		if err := cmp.Or(c.authorize(rd, caller, "delete", old, nil), c.allowCreate(rd, caller, &item)); err != nil {
+		if err := cmp.Or(c.authorize(rd, caller, "delete", old, nil), c.Allow(rd, caller, &r)); err != nil {
 			return err
 		}
-		checked[i], item.Spec.ProjectID = item.Spec, old.ProjectID
-		borrowed = append(borrowed, c.kind.borrows(rd, &item.Spec)...)
+		checked[i], r.ProjectID = r, old.ProjectID
+		borrowed = append(borrowed, c.details().borrows(rd, &r)...)
 	}
 	_, err := networks.SecurityGroupRuleReplace.Propose(ctx, s.core, &networks.SecurityGroupRuleCreateRequest{
 		Rules: checked, Borrowed: borrowed, Now: now()})

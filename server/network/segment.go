@@ -68,7 +68,7 @@ func (s *Service) segmentKind() kind[structs.SegmentID, Segment, Segment] {
 		},
 		update: func(ctx context.Context, v *Segment, at structs.Time) (*Segment, error) {
 			v.Network.SegmentName, v.Network.SegmentDescription = v.Name, v.Description
-			n, err := s.Networks.kind.update(ctx, &v.Network, at)
+			n, err := s.Networks.details().update(ctx, &v.Network, at)
 			return segmentOf(n), err
 		},
 		remove: func(_ context.Context, _ policy.Caller, id structs.SegmentID, _ uint64) error {

@@ -29,23 +29,23 @@ type Service struct {
 	core nomadlike.Core
 	opts Options
 
-	Shares        *Collection[structs.ShareID, networks.Share, networks.Share]
-	Segments      *Collection[structs.SegmentID, Segment, Segment]
-	DefaultRules  *Collection[structs.SecurityGroupRuleID, networks.DefaultRule, networks.DefaultRule]
-	SubnetPools   *Collection[structs.SubnetPoolID, networks.SubnetPool, networks.SubnetPool]
-	AddressScopes *Collection[structs.AddressScopeID, networks.AddressScope, networks.AddressScope]
+	Shares        Collection[structs.ShareID, networks.Share, networks.Share]
+	Segments      Collection[structs.SegmentID, Segment, Segment]
+	DefaultRules  Collection[structs.SecurityGroupRuleID, networks.DefaultRule, networks.DefaultRule]
+	SubnetPools   Collection[structs.SubnetPoolID, networks.SubnetPool, networks.SubnetPool]
+	AddressScopes Collection[structs.AddressScopeID, networks.AddressScope, networks.AddressScope]
 
-	Networks           *Collection[structs.NetworkID, networks.Network, networks.Network]
-	Subnets            *Collection[structs.SubnetID, networks.Subnet, SubnetSpec]
-	Ports              *Collection[structs.PortID, networks.Port, networks.PortSpec]
-	Routers            *Collection[structs.RouterID, networks.Router, networks.RouterSpec]
-	FloatingIPs        *Collection[structs.FloatingIPID, networks.FloatingIP, networks.FloatingIPSpec]
-	PortForwardings    *Collection[structs.PortForwardingID, networks.PortForwarding, networks.PortForwarding]
-	QoSPolicies        *Collection[structs.QoSPolicyID, networks.QoSPolicy, networks.QoSPolicy]
-	Trunks             *Collection[structs.TrunkID, networks.Trunk, networks.Trunk]
-	SecurityGroups     *Collection[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
-	SecurityGroupRules *Collection[structs.SecurityGroupRuleID, networks.SecurityGroupRule, networks.SecurityGroupRule]
-	AddressGroups      *Collection[structs.AddressGroupID, networks.AddressGroup, networks.AddressGroup]
+	Networks           Collection[structs.NetworkID, networks.Network, networks.Network]
+	Subnets            Collection[structs.SubnetID, networks.Subnet, SubnetSpec]
+	Ports              Collection[structs.PortID, networks.Port, networks.PortSpec]
+	Routers            Collection[structs.RouterID, networks.Router, networks.RouterSpec]
+	FloatingIPs        Collection[structs.FloatingIPID, networks.FloatingIP, networks.FloatingIPSpec]
+	PortForwardings    Collection[structs.PortForwardingID, networks.PortForwarding, networks.PortForwarding]
+	QoSPolicies        Collection[structs.QoSPolicyID, networks.QoSPolicy, networks.QoSPolicy]
+	Trunks             Collection[structs.TrunkID, networks.Trunk, networks.Trunk]
+	SecurityGroups     Collection[structs.SecurityGroupID, networks.SecurityGroup, networks.SecurityGroup]
+	SecurityGroupRules Collection[structs.SecurityGroupRuleID, networks.SecurityGroupRule, networks.SecurityGroupRule]
+	AddressGroups      Collection[structs.AddressGroupID, networks.AddressGroup, networks.AddressGroup]
 }
 
 // New returns the Network service. core may be nil if only the routes are needed.

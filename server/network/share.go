@@ -124,7 +124,7 @@ func (s *Service) authorizeReach(rd state.Reader, caller policy.Caller, v *netwo
 type borrowedKey struct{}
 
 // borrowing returns the context for kind.create and kind.update of resources that were checked against rd.
-func (c *Collection[ID, T, S]) borrowing(ctx context.Context, rd state.Reader, specs ...S) context.Context {
+func (c *collection[ID, T, S]) borrowing(ctx context.Context, rd state.Reader, specs ...S) context.Context {
 	if c.kind.borrows == nil {
 		return ctx
 	}

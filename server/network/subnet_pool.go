@@ -129,7 +129,7 @@ func (s *Service) ChangePrefixes(ctx context.Context, caller policy.Caller, acti
 		if p.Prefixes = slices.Concat(old.Prefixes, prefixes); action == "remove_prefixes" {
 			p.Prefixes = networks.PrefixSet(old.Prefixes, prefixes).Prefixes()
 		}
-		return s.SubnetPools.kind.update(ctx, &p, now())
+		return s.SubnetPools.details().update(ctx, &p, now())
 	})
 }
 

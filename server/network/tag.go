@@ -16,8 +16,7 @@ const (
 	maxTagLength = 255 // in characters
 )
 
-// Tags returns the tags of a resource.
-func (c *Collection[ID, T, S]) Tags(ctx context.Context, caller policy.Caller, id ID) ([]string, error) {
+func (c *collection[ID, T, S]) Tags(ctx context.Context, caller policy.Caller, id ID) ([]string, error) {
 	rd, v, err := c.Find(ctx, caller, id)
 	if err != nil {
 		return nil, err
@@ -28,10 +27,7 @@ func (c *Collection[ID, T, S]) Tags(ctx context.Context, caller policy.Caller, i
 	return common(v).Tags, nil
 }
 
-// ChangeTags replaces the tags of a resource by those that change returns. action is create, update
-// or delete, and selects the policy rule. change gets its own copy, and is called again if the
-// resource was changed meanwhile.
-func (c *Collection[ID, T, S]) ChangeTags(ctx context.Context, caller policy.Caller, action string, id ID,
+func (c *collection[ID, T, S]) ChangeTags(ctx context.Context, caller policy.Caller, action string, id ID,
 	change func([]string) ([]string, error)) error {
 	_, err := fsm.Retry(ctx, c.core, func(rd state.Reader) (*T, error) {
 		old, err := c.find(rd, caller, id)

@@ -164,7 +164,7 @@ func fallbackCIDR(rd state.Reader, external *networks.Network) netip.Prefix {
 }
 
 // createImplied creates a resource as a part of a request that another rule has authorized.
-func (c *Collection[ID, T, S]) createImplied(ctx context.Context, caller policy.Caller, spec S) (*T, error) {
+func (c *collection[ID, T, S]) createImplied(ctx context.Context, caller policy.Caller, spec S) (*T, error) {
 	rd, err := c.core.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -201,11 +201,11 @@ func (s *Service) DeleteTopology(ctx context.Context, caller policy.Caller, p st
 				return err
 			}
 		}
-		if err := s.Routers.kind.remove(inBatch, caller, v.RouterID, 0); err != nil {
+		if err := s.Routers.details().remove(inBatch, caller, v.RouterID, 0); err != nil {
 			return err
 		}
 	}
-	if err := s.Networks.kind.remove(inBatch, caller, v.NetworkID, 0); err != nil {
+	if err := s.Networks.details().remove(inBatch, caller, v.NetworkID, 0); err != nil {
 		return err
 	}
 	return batch.Commit(ctx, s.core)

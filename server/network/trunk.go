@@ -129,6 +129,6 @@ func (s *Service) changeSubports(ctx context.Context, caller policy.Caller, acti
 		if err := cmp.Or(change(&v), s.checkTrunk(rd, caller, old, &v, nil)); err != nil {
 			return nil, err
 		}
-		return s.Trunks.kind.update(ctx, &v, now())
+		return s.Trunks.details().update(ctx, &v, now())
 	})
 }

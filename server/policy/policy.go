@@ -71,11 +71,13 @@ var common = []Entry{
 type Set struct {
 	rules definitions
 	// found has the checks that check has returned, by the ids of the rules.
-	found  []atomic.Pointer[check]
-	byText sync.Map // parsed default checks of rules that are not in the set: key{block, text} to *check
-	list   []Entry
-	admin  *check // context_is_admin
-	notes  []string
+	found []atomic.Pointer[check]
+	list  []Entry
+	admin *check // context_is_admin
+	notes []string
+
+	mu     sync.Mutex
+	byText map[key]*check // parsed default checks of rules that are not in the set, by their block and text
 }
 
 // check returns the check in force for a rule. A rule that the set lacks keeps its default check.
@@ -105,8 +107,10 @@ func (s *Set) find(r *Rule) *check {
 // read parses a default check and resolves the rules that it refers to. Each text is parsed once:
 // they are constants of the program. An invalid check denies access.
 func (s *Set) read(text key) *check {
-	if c, ok := s.byText.Load(text); ok {
-		return c.(*check)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.byText[text]; c != nil {
+		return c
 	}
 	c := &check{op: never}
 	if v := vocabularies[text.block]; v != nil {
@@ -118,7 +122,7 @@ func (s *Set) read(text key) *check {
 			}
 		}
 	}
-	s.byText.Store(text, c)
+	s.byText[text] = c
 	return c
 }
 
@@ -163,7 +167,7 @@ func build(defaults []Entry, file *file) (*Set, error) {
 		}
 		all.add(r, &wrong)
 	}
-	s := &Set{rules: all, found: make([]atomic.Pointer[check], ruleCount()+1)}
+	s := &Set{rules: all, found: make([]atomic.Pointer[check], ruleCount()+1), byText: map[key]*check{}}
 	if file != nil {
 		s.notes = file.overlay(all, &wrong)
 	}

@@ -4,6 +4,9 @@
 // compressed string without pointers, a tree is built from sorted items without searching, and two
 // versions of a tree are compared without visiting the nodes that they share. BenchmarkSet
 // measures it, and BenchmarkCreateServer in server/compute/api its part in a request.
+//
+// Trees and nodes have functions in place of methods. Go would compile the methods again in each package that can
+// reach a tree, which is every package that reads the state.
 package btree
 
 import (
@@ -36,19 +39,19 @@ type node[V comparable] struct {
 var owners atomic.Uint64
 
 // Clone returns a tree with the same content, in constant time. t must not be written afterwards.
-func (t *Tree[V]) Clone() Tree[V] { return Tree[V]{root: t.root, len: t.len} }
+func Clone[V comparable](t *Tree[V]) Tree[V] { return Tree[V]{root: t.root, len: t.len} }
 
 // Len returns the number of keys.
-func (t *Tree[V]) Len() int { return t.len }
+func Len[V comparable](t *Tree[V]) int { return t.len }
 
-func (n *node[V]) size() int { return len(n.values) + len(n.children) }
+func size[V comparable](n *node[V]) int { return len(n.values) + len(n.children) }
 
-func (n *node[V]) overfull() bool { return n.size() > maxItems }
+func overfull[V comparable](n *node[V]) bool { return size(n) > maxItems }
 
-func (n *node[V]) underfull() bool { return n.size() < maxItems/4 }
+func underfull[V comparable](n *node[V]) bool { return size(n) < maxItems/4 }
 
 // childFor returns the position of the child below which key belongs.
-func (n *node[V]) childFor(key string) int {
+func childFor[V comparable](n *node[V], key string) int {
 	i, found := n.keys.search(key)
 	if found {
 		return i + 1
@@ -57,13 +60,13 @@ func (n *node[V]) childFor(key string) int {
 }
 
 // Get returns the value of a key, or the zero value.
-func (t *Tree[V]) Get(key string) (v V) {
+func Get[V comparable](t *Tree[V], key string) (v V) {
 	n := t.root
 	if n == nil {
 		return v
 	}
 	for n.children != nil {
-		n = n.children[n.childFor(key)]
+		n = n.children[childFor(n, key)]
 	}
 	if i, found := n.keys.search(key); found {
 		return n.values[i]
@@ -72,56 +75,56 @@ func (t *Tree[V]) Get(key string) (v V) {
 }
 
 // Set stores a value, and returns the one that it replaces or the zero value.
-func (t *Tree[V]) Set(key string, v V) (old V) {
-	if t.beginWrite(); t.root == nil {
+func Set[V comparable](t *Tree[V], key string, v V) (old V) {
+	if beginWrite(t); t.root == nil {
 		t.root = &node[V]{}
 	}
-	if t.root, old = t.set(t.root, key, v); t.root.overfull() {
-		t.root = t.replaceChildren(&node[V]{children: []*node[V]{t.root}}, 0, 1, t.root)
+	if t.root, old = set(t, t.root, key, v); overfull(t.root) {
+		t.root = replaceChildren(t, &node[V]{children: []*node[V]{t.root}}, 0, 1, t.root)
 	}
 	return old
 }
 
-func (t *Tree[V]) beginWrite() {
+func beginWrite[V comparable](t *Tree[V]) {
 	if t.owner == 0 {
 		t.owner = owners.Add(1)
 	}
 }
 
 // set returns the node that takes the place of n. It may have one item too many.
-func (t *Tree[V]) set(n *node[V], key string, v V) (_ *node[V], old V) {
+func set[V comparable](t *Tree[V], n *node[V], key string, v V) (_ *node[V], old V) {
 	if n.children != nil {
-		i := n.childFor(key)
-		child, old := t.set(n.children[i], key, v)
-		if child.overfull() {
-			return t.replaceChildren(n, i, i+1, child), old
+		i := childFor(n, key)
+		child, old := set(t, n.children[i], key, v)
+		if overfull(child) {
+			return replaceChildren(t, n, i, i+1, child), old
 		}
-		return t.setChild(n, i, child), old
+		return setChild(t, n, i, child), old
 	}
 	i, found := n.keys.search(key)
 	if !found {
 		t.len++
-		return t.rewriteLeaf(n, t.keysOf(n).insert(i, key), i, i, v), old
+		return rewriteLeaf(t, n, keysOf(t, n).insert(i, key), i, i, v), old
 	}
-	n = t.own(n)
+	n = own(t, n)
 	old, n.values[i] = n.values[i], v
 	return n, old
 }
 
 // Delete removes a key, and returns its value or the zero value.
-func (t *Tree[V]) Delete(key string) (old V) {
+func Delete[V comparable](t *Tree[V], key string) (old V) {
 	if t.root == nil {
 		return old
 	}
-	t.beginWrite()
-	if t.root, old = t.delete(t.root, key); len(t.root.children) == 1 {
+	beginWrite(t)
+	if t.root, old = remove(t, t.root, key); len(t.root.children) == 1 {
 		t.root = t.root.children[0]
 	}
 	return old
 }
 
-// delete returns the node that takes the place of n. It may have too few items.
-func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
+// remove returns the node that takes the place of n. It may have too few items.
+func remove[V comparable](t *Tree[V], n *node[V], key string) (_ *node[V], old V) {
 	if n.children == nil {
 		i, found := n.keys.search(key)
 		if !found {
@@ -129,19 +132,19 @@ func (t *Tree[V]) delete(n *node[V], key string) (_ *node[V], old V) {
 		}
 		t.len--
 		old = n.values[i]
-		return t.rewriteLeaf(n, t.keysOf(n).remove(i), i, i+1), old
+		return rewriteLeaf(t, n, keysOf(t, n).remove(i), i, i+1), old
 	}
-	i := n.childFor(key)
-	child, old := t.delete(n.children[i], key)
-	if n = t.setChild(n, i, child); !child.underfull() || len(n.children) == 1 {
+	i := childFor(n, key)
+	child, old := remove(t, n.children[i], key)
+	if n = setChild(t, n, i, child); !underfull(child) || len(n.children) == 1 {
 		return n, old
 	}
 	i = min(i, len(n.children)-2)
-	return t.replaceChildren(n, i, i+2, t.merge(n.children[i], n.keys.at(i), n.children[i+1])), old
+	return replaceChildren(t, n, i, i+2, merge(t, n.children[i], n.keys.at(i), n.children[i+1])), old
 }
 
 // keysOf returns the keys of a leaf, marked as read-only unless t owns the leaf.
-func (t *Tree[V]) keysOf(n *node[V]) keys {
+func keysOf[V comparable](t *Tree[V], n *node[V]) keys {
 	if n.owner == t.owner {
 		return n.keys
 	}
@@ -150,7 +153,7 @@ func (t *Tree[V]) keysOf(n *node[V]) keys {
 
 // rewriteLeaf returns a leaf with new keys, and with others in place of the values of n from
 // position i to before j. It changes n if no other tree has it.
-func (t *Tree[V]) rewriteLeaf(n *node[V], k keys, i, j int, others ...V) *node[V] {
+func rewriteLeaf[V comparable](t *Tree[V], n *node[V], k keys, i, j int, others ...V) *node[V] {
 	if n.owner != t.owner {
 		return &node[V]{keys: k, values: replace(n.values, i, j, others...), owner: t.owner}
 	}
@@ -162,7 +165,7 @@ func (t *Tree[V]) rewriteLeaf(n *node[V], k keys, i, j int, others ...V) *node[V
 }
 
 // own returns n, or a copy of it if another tree may have it.
-func (t *Tree[V]) own(n *node[V]) *node[V] {
+func own[V comparable](t *Tree[V], n *node[V]) *node[V] {
 	if n.owner == t.owner {
 		return n
 	}
@@ -170,9 +173,9 @@ func (t *Tree[V]) own(n *node[V]) *node[V] {
 		owner: t.owner}
 }
 
-func (t *Tree[V]) setChild(n *node[V], i int, child *node[V]) *node[V] {
+func setChild[V comparable](t *Tree[V], n *node[V], i int, child *node[V]) *node[V] {
 	if n.children[i] != child {
-		n = t.own(n)
+		n = own(t, n)
 		n.children[i] = child
 	}
 	return n
@@ -180,17 +183,17 @@ func (t *Tree[V]) setChild(n *node[V], i int, child *node[V]) *node[V] {
 
 // replaceChildren returns a node with child in place of the children of n from position i to before j.
 // A child that is too large is split.
-func (t *Tree[V]) replaceChildren(n *node[V], i, j int, child *node[V]) *node[V] {
-	if !child.overfull() {
+func replaceChildren[V comparable](t *Tree[V], n *node[V], i, j int, child *node[V]) *node[V] {
+	if !overfull(child) {
 		return &node[V]{keys: n.keys.replace(i, j-1), children: replace(n.children, i, j, child), owner: t.owner}
 	}
-	left, between, right := t.split(child)
+	left, between, right := split(t, child)
 	return &node[V]{keys: n.keys.replace(i, j-1, between), children: replace(n.children, i, j, left, right),
 		owner: t.owner}
 }
 
-func (t *Tree[V]) split(n *node[V]) (left *node[V], between Key, right *node[V]) {
-	half := n.size() / 2
+func split[V comparable](t *Tree[V], n *node[V]) (left *node[V], between Key, right *node[V]) {
+	half := size(n) / 2
 	left, right = &node[V]{owner: t.owner}, &node[V]{keys: n.keys.slice(half, n.keys.count()), owner: t.owner}
 	if n.children == nil {
 		left.keys = n.keys.slice(0, half)
@@ -202,7 +205,7 @@ func (t *Tree[V]) split(n *node[V]) (left *node[V], between Key, right *node[V])
 	return left, n.keys.at(half - 1), right
 }
 
-func (t *Tree[V]) merge(left *node[V], between Key, right *node[V]) *node[V] {
+func merge[V comparable](t *Tree[V], left *node[V], between Key, right *node[V]) *node[V] {
 	var buffer list
 	all := left.keys.appendTo(buffer[:0], 0, left.keys.count())
 	if left.children != nil {

@@ -40,14 +40,14 @@ func (v *version) items(r Range) (all []Item[int]) {
 
 func (v *version) check(t *testing.T, r Range) {
 	var got []Item[int]
-	v.tree.Each(r, func(k Key, value int) bool {
+	Each(&v.tree, r, func(k Key, value int) bool {
 		got = append(got, Item[int]{k.String(), value})
 		return true
 	})
 	require.True(t, slices.Equal(v.items(r), got), "range %q", r)
-	require.Len(t, got, v.tree.Count(r))
-	require.Len(t, v.want, v.tree.Len())
-	require.Equal(t, v.want[r.From], v.tree.Get(r.From))
+	require.Len(t, got, Count(&v.tree, r))
+	require.Len(t, v.want, Len(&v.tree))
+	require.Equal(t, v.want[r.From], Get(&v.tree, r.From))
 }
 
 func (v *version) checkChanges(t *testing.T, old *version) {
@@ -76,10 +76,10 @@ func (v *version) write(t *testing.T, rng *rand.Rand, parts int, deletes float64
 		}
 		want, got := v.want[key], 0
 		if rng.Float64() < deletes {
-			got = v.tree.Delete(key)
+			got = Delete(&v.tree, key)
 			delete(v.want, key)
 		} else {
-			got, v.want[key] = v.tree.Set(key, value), value
+			got, v.want[key] = Set(&v.tree, key, value), value
 		}
 		if got != want {
 			t.Fatalf("key %q had the value %d, want %d", key, got, want)
@@ -95,13 +95,13 @@ func TestAgreesWithMap(t *testing.T) {
 		versions := []*version{{want: map[string]int{}}}
 		for round := range 60 {
 			last := versions[round]
-			v := &version{last.tree.Clone(), maps.Clone(last.want)}
+			v := &version{Clone(&last.tree), maps.Clone(last.want)}
 			switch rng.IntN(10) {
 			case 0:
 				v.tree, _ = Build(v.items(Range{}))
 			case 1:
 				var b Builder[int]
-				for leaf := range last.tree.Leaves() {
+				for leaf := range Leaves(&last.tree) {
 					b.Add(leaf)
 				}
 				v.tree = b.Tree()
@@ -129,36 +129,36 @@ func TestBuiltTreesCanBeEmptied(t *testing.T) {
 		tree, _ := Build(all)
 		for i, item := range slices.Backward(all) {
 			old := tree
-			tree = old.Clone()
-			if tree.Delete(item.Key) != item.Value || tree.Len() != i {
+			tree = Clone(&old)
+			if Delete(&tree, item.Key) != item.Value || Len(&tree) != i {
 				t.Fatalf("key %s of %d was lost", item.Key, n)
 			}
 			require.Len(t, slices.Collect(Changes(&old, &tree)), 1, "also with an empty leaf")
 		}
-		require.Zero(t, tree.Count(Range{}))
+		require.Zero(t, Count(&tree, Range{}))
 	}
 }
 
 func TestOwnLeafIsChangedInPlace(t *testing.T) {
 	old := BuildSet([]string{"a", "c"})
-	tree := old.Clone()
+	tree := Clone(&old)
 	require.Zero(t, testing.AllocsPerRun(10, func() { // the first run, which copies the leaf, does not count
-		tree.Set("b", struct{}{})
-		tree.Delete("b")
+		Set(&tree, "b", struct{}{})
+		Delete(&tree, "b")
 	}))
 }
 
 func TestStringOfAKeySurvivesWrites(t *testing.T) {
 	t.Parallel()
 	tree := BuildSet([]string{"a", "b", "c"})
-	tree.Delete("c")
+	Delete(&tree, "c")
 	var kept []string
-	tree.Each(Range{}, func(k Key, _ struct{}) bool {
+	Each(&tree, Range{}, func(k Key, _ struct{}) bool {
 		kept = append(kept, k.String())
 		return true
 	})
-	tree.Delete("a")
-	tree.Set("z", struct{}{})
+	Delete(&tree, "a")
+	Set(&tree, "z", struct{}{})
 	require.Equal(t, []string{"a", "b"}, kept)
 }
 
@@ -171,7 +171,7 @@ func TestBuildSet(t *testing.T) {
 			keys = append(keys, prefix+randomKey(rng, 6))
 		}
 		tree := BuildSet(keys)
-		tree.Each(Range{}, func(k Key, _ struct{}) bool {
+		Each(&tree, Range{}, func(k Key, _ struct{}) bool {
 			got = append(got, k.String())
 			return true
 		})
@@ -188,12 +188,12 @@ func BenchmarkSet(b *testing.B) {
 	key := func() string { return fmt.Sprintf("%016x----%016x", rng.Uint64(), rng.Uint64()) }
 	var tree Tree[*int]
 	for range 1_000_000 {
-		tree.Set(key(), nil)
+		Set(&tree, key(), nil)
 	}
 	for i := 0; b.Loop(); i++ {
 		if i%50 == 0 {
-			tree = tree.Clone()
+			tree = Clone(&tree)
 		}
-		tree.Set(key(), nil)
+		Set(&tree, key(), nil)
 	}
 }

@@ -78,9 +78,9 @@ type Leaf[V any] struct {
 
 // Leaves iterates over the leaves that have items, in their order. The caller must not change them.
 // A leaf is valid until the next Set or Delete on the tree.
-func (t *Tree[V]) Leaves() iter.Seq[Leaf[V]] {
+func Leaves[V comparable](t *Tree[V]) iter.Seq[Leaf[V]] {
 	return func(yield func(Leaf[V]) bool) {
-		t.root.leaves(Range{}, func(n *node[V], _, _ int) bool {
+		leaves(t.root, Range{}, func(n *node[V], _, _ int) bool {
 			return len(n.values) == 0 || yield(Leaf[V]{n.keys.data, n.values})
 		})
 	}

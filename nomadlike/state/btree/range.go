@@ -5,8 +5,8 @@ type Range struct{ From, To string }
 
 // Each calls yield for the items in a range, in the order of their keys, until it returns false. The
 // tree must not be written meanwhile.
-func (t *Tree[V]) Each(r Range, yield func(Key, V) bool) {
-	t.root.leaves(r, func(leaf *node[V], i, j int) bool {
+func Each[V comparable](t *Tree[V], r Range, yield func(Key, V) bool) {
+	leaves(t.root, r, func(leaf *node[V], i, j int) bool {
 		for prefix := leaf.keys.prefix(); i < j; i++ {
 			if !yield(Key{prefix, leaf.keys.suffix(i)}, leaf.values[i]) {
 				return false
@@ -17,8 +17,8 @@ func (t *Tree[V]) Each(r Range, yield func(Key, V) bool) {
 }
 
 // Count returns the number of keys in a range. It visits each leaf of the range, but not each key.
-func (t *Tree[V]) Count(r Range) (n int) {
-	t.root.leaves(r, func(_ *node[V], i, j int) bool {
+func Count[V comparable](t *Tree[V], r Range) (n int) {
+	leaves(t.root, r, func(_ *node[V], i, j int) bool {
 		n += j - i
 		return true
 	})
@@ -27,7 +27,7 @@ func (t *Tree[V]) Count(r Range) (n int) {
 
 // leaves calls visit with each leaf that may have keys of a range, and their positions. It returns
 // false as soon as visit does.
-func (n *node[V]) leaves(r Range, visit func(leaf *node[V], i, j int) bool) bool {
+func leaves[V comparable](n *node[V], r Range, visit func(leaf *node[V], i, j int) bool) bool {
 	if n == nil {
 		return true
 	}
@@ -35,7 +35,7 @@ func (n *node[V]) leaves(r Range, visit func(leaf *node[V], i, j int) bool) bool
 	if r.From != "" && n.children == nil {
 		i, _ = n.keys.search(r.From)
 	} else if r.From != "" {
-		i = n.childFor(r.From)
+		i = childFor(n, r.From)
 	}
 	if r.To != "" {
 		j = n.keys.searchNear(i, r.To)
@@ -48,7 +48,7 @@ func (n *node[V]) leaves(r Range, visit func(leaf *node[V], i, j int) bool) bool
 		if i == j {
 			part.To = r.To
 		}
-		if !n.children[i].leaves(part, visit) {
+		if !leaves(n.children[i], part, visit) {
 			return false
 		}
 	}

@@ -38,12 +38,12 @@ var dependencies = map[networks.Reason]string{
 const subnetInUse = "The subnet has instances, NAT gateways or other network interfaces."
 
 // createIn creates one resource of the Network service. given names the attributes with rules of their own.
-func createIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], spec S, given ...string) (*T, error) {
+func createIn[ID ~string, T, S any](c *call, in network.Collection[ID, T, S], spec S, given ...string) (*T, error) {
 	return in.CreateOne(c.ctx, c.caller, spec, given...)
 }
 
 // updateIn changes a resource of the Network service, which the batch must not have written.
-func updateIn[ID ~string, T, S any](c *call, in *network.Collection[ID, T, S], id ID, apply func(*S),
+func updateIn[ID ~string, T, S any](c *call, in network.Collection[ID, T, S], id ID, apply func(*S),
 	given ...string) error {
 	_, err := in.Update(c.ctx, c.caller, id, network.Change[S]{Apply: apply, Given: given})
 	return err

@@ -46,7 +46,7 @@ func (c networked) setHostFormat(f fsm.Format) {
 }
 
 // neutron creates a resource as the Network API does.
-func neutron[ID ~string, T, S any](c networked, u awstest.User, in *network.Collection[ID, T, S], spec S) *T {
+func neutron[ID ~string, T, S any](c networked, u awstest.User, in network.Collection[ID, T, S], spec S) *T {
 	c.t.Helper()
 	made, err := in.Create(c.t.Context(), u.Caller, []network.Creation[S]{{Spec: spec}})
 	require.NoError(c.t, err)

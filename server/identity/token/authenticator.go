@@ -56,7 +56,14 @@ type Authenticator struct {
 
 	core  nomadlike.Core
 	now   func() time.Time
-	cache [cacheShards]*lru.Cache[tokenHash, *cached]
+	cache [cacheShards]tokenCache
+}
+
+// tokenCache hides a generic cache, which Go would compile again in each package that imports this one.
+type tokenCache interface {
+	Get(tokenHash) (*cached, bool)
+	Add(tokenHash, *cached) bool
+	Remove(tokenHash) bool
 }
 
 // NewAuthenticator returns an authenticator on a core's state. now is its clock; nil is time.Now.

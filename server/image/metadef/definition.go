@@ -122,32 +122,48 @@ func (k *kind[T]) prepare(n *metadefs.Namespace) []*policy.Rule {
 	return []*policy.Rule{k.Add}
 }
 
-// Definitions manages one kind of definition in all namespaces.
-type Definitions[T any] struct {
+// Definitions manages one kind of definition in all namespaces. It is an interface, so that only this package
+// compiles its methods.
+type Definitions[T any] interface {
+	// List returns the definitions of a namespace in the order of their creation.
+	List(ctx context.Context, c policy.Caller, namespace string) ([]T, error)
+	// Show returns a definition.
+	Show(ctx context.Context, c policy.Caller, namespace, name string) (*T, error)
+	// Add adds a definition to a namespace and returns it with its times.
+	Add(ctx context.Context, c policy.Caller, namespace string, v T) (*T, error)
+	// Update replaces a definition by v, which may have another name.
+	Update(ctx context.Context, c policy.Caller, namespace, name string, v T) (*T, error)
+	// Delete removes a definition from a namespace that is not protected.
+	Delete(ctx context.Context, c policy.Caller, namespace, name string) error
+	// DeleteAll removes all definitions of the kind from a namespace that is not protected. As in Glance, the caller
+	// must also be allowed to delete the namespace.
+	DeleteAll(ctx context.Context, c policy.Caller, namespace string) error
+}
+
+type definitions[T any] struct {
 	service *Service
 	kind    *kind[T]
 }
 
 // Associations returns the associations with resource types. They have no Update and no DeleteAll.
 func (s *Service) Associations() Definitions[metadefs.Association] {
-	return Definitions[metadefs.Association]{s, associations}
+	return &definitions[metadefs.Association]{s, associations}
 }
 
 // Properties returns the properties that are not part of an object.
 func (s *Service) Properties() Definitions[metadefs.Property] {
-	return Definitions[metadefs.Property]{s, properties}
+	return &definitions[metadefs.Property]{s, properties}
 }
 
 // Objects returns the objects.
 func (s *Service) Objects() Definitions[metadefs.Object] {
-	return Definitions[metadefs.Object]{s, objects}
+	return &definitions[metadefs.Object]{s, objects}
 }
 
 // Tags returns the tags.
-func (s *Service) Tags() Definitions[metadefs.Entry] { return Definitions[metadefs.Entry]{s, tags} }
+func (s *Service) Tags() Definitions[metadefs.Entry] { return &definitions[metadefs.Entry]{s, tags} }
 
-// List returns the definitions of a namespace in the order of their creation.
-func (d Definitions[T]) List(ctx context.Context, c policy.Caller, namespace string) ([]T, error) {
+func (d *definitions[T]) List(ctx context.Context, c policy.Caller, namespace string) ([]T, error) {
 	n, err := d.service.read(ctx, c, namespace, d.kind.List)
 	if err != nil || d.kind.filtered && !c.Can(d.kind.Show, target(n)) {
 		return nil, err
@@ -155,8 +171,7 @@ func (d Definitions[T]) List(ctx context.Context, c policy.Caller, namespace str
 	return *d.kind.list(n), nil
 }
 
-// Show returns a definition.
-func (d Definitions[T]) Show(ctx context.Context, c policy.Caller, namespace, name string) (*T, error) {
+func (d *definitions[T]) Show(ctx context.Context, c policy.Caller, namespace, name string) (*T, error) {
 	n, err := d.service.read(ctx, c, namespace, d.kind.Show)
 	if err != nil {
 		return nil, err
@@ -164,8 +179,7 @@ func (d Definitions[T]) Show(ctx context.Context, c policy.Caller, namespace, na
 	return d.kind.find(n, name)
 }
 
-// Add adds a definition to a namespace and returns it with its times.
-func (d Definitions[T]) Add(ctx context.Context, c policy.Caller, namespace string, v T) (*T, error) {
+func (d *definitions[T]) Add(ctx context.Context, c policy.Caller, namespace string, v T) (*T, error) {
 	e, t := d.kind.entry(&v), now()
 	e.CreatedAt, e.UpdatedAt = t, t
 	_, err := d.service.change(ctx, c, namespace, func(n *metadefs.Namespace) error {
@@ -176,8 +190,7 @@ func (d Definitions[T]) Add(ctx context.Context, c policy.Caller, namespace stri
 	return &v, err
 }
 
-// Update replaces a definition by v, which may have another name.
-func (d Definitions[T]) Update(ctx context.Context, c policy.Caller, namespace, name string, v T) (*T, error) {
+func (d *definitions[T]) Update(ctx context.Context, c policy.Caller, namespace, name string, v T) (*T, error) {
 	_, err := d.service.change(ctx, c, namespace, func(n *metadefs.Namespace) error {
 		old, err := d.kind.find(n, name)
 		if err != nil {
@@ -191,8 +204,7 @@ func (d Definitions[T]) Update(ctx context.Context, c policy.Caller, namespace, 
 	return &v, err
 }
 
-// Delete removes a definition from a namespace that is not protected.
-func (d Definitions[T]) Delete(ctx context.Context, c policy.Caller, namespace, name string) error {
+func (d *definitions[T]) Delete(ctx context.Context, c policy.Caller, namespace, name string) error {
 	_, err := d.service.change(ctx, c, namespace, func(n *metadefs.Namespace) error {
 		i, err := d.kind.index(n, name)
 		if err != nil {
@@ -208,9 +220,7 @@ func (d Definitions[T]) Delete(ctx context.Context, c policy.Caller, namespace, 
 	return err
 }
 
-// DeleteAll removes all definitions of the kind from a namespace that is not protected. As in
-// Glance, the caller must also be allowed to delete the namespace.
-func (d Definitions[T]) DeleteAll(ctx context.Context, c policy.Caller, namespace string) error {
+func (d *definitions[T]) DeleteAll(ctx context.Context, c policy.Caller, namespace string) error {
 	_, err := d.service.change(ctx, c, namespace, func(n *metadefs.Namespace) error {
 		if n.Protected {
 			return errProtected("namespace", namespace)

@@ -185,7 +185,7 @@ func isoTime(t structs.Time) string { return t.Time().UTC().Format("2006-01-02T1
 
 // commonAttributes returns the attributes that all kinds have, and the name and the tags if the
 // kind has them.
-func commonAttributes[ID ~string, T, S any](c *network.Collection[ID, T, S], named, tagged bool) []attribute[T, S] {
+func commonAttributes[ID ~string, T, S any](c network.Collection[ID, T, S], named, tagged bool) []attribute[T, S] {
 	of := func(v *T) *networks.Resource {
 		return any(v).(interface{ GetResource() *networks.Resource }).GetResource()
 	}

@@ -17,7 +17,7 @@ type parent[T, S any] struct {
 }
 
 // finder returns parent.find for a collection.
-func finder[ID ~string, T, S any](c *network.Collection[ID, T, S]) func(*httpapi.Request, string) error {
+func finder[ID ~string, T, S any](c network.Collection[ID, T, S]) func(*httpapi.Request, string) error {
 	return func(r *httpapi.Request, id string) error {
 		_, _, err := c.Find(r.Context(), r.Caller, ID(id))
 		return err

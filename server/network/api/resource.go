@@ -10,7 +10,7 @@ import (
 // resource serves the resources of one kind: it decodes and encodes their attributes, and lists
 // them. The file of each kind declares the attributes, and the routes that other kinds do not have.
 type resource[ID ~string, T, S any] struct {
-	*network.Collection[ID, T, S]
+	network.Collection[ID, T, S]
 	name, plural string // keys in bodies: "security_group", "security_groups"
 	path         string // "/security-groups"
 	attributes   []attribute[T, S]
@@ -21,7 +21,7 @@ type resource[ID ~string, T, S any] struct {
 }
 
 // newResource returns the handlers of a kind of resources.
-func newResource[ID ~string, T, S any](c *network.Collection[ID, T, S], name, plural, path string,
+func newResource[ID ~string, T, S any](c network.Collection[ID, T, S], name, plural, path string,
 	attributes ...[]attribute[T, S]) *resource[ID, T, S] {
 	k := &resource[ID, T, S]{Collection: c, name: name, plural: plural, path: path, byName: map[string]int{}}
 	for _, list := range attributes {

@@ -4,14 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/drivers/redfish/testbmc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
 )
 
@@ -104,6 +107,40 @@ func TestRedfishPower(t *testing.T) {
 	}
 	srv.Close()
 	require.Equal(t, []string{"GracefulRestart", "GracefulShutdown", "On", "GracefulShutdown", "On"}, sim.resets)
+}
+
+// machine obeys its buttons at once.
+type machine struct{ on atomic.Bool }
+
+func (m *machine) Start(string) error {
+	m.on.Store(true)
+	return nil
+}
+
+func (m *machine) PressButton() error {
+	m.Cut()
+	return nil
+}
+
+func (m *machine) Cut() { m.on.Store(false) }
+
+func (m *machine) Running() bool { return m.on.Load() }
+
+func TestRedfishOfEachMaker(t *testing.T) {
+	t.Parallel()
+	profiles := maps.Clone(testbmc.Profiles)
+	maps.Copy(profiles, testbmc.ETagProfiles)
+	for name, profile := range profiles {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := &machine{}
+			m.on.Store(true)
+			a := Redfish{URL: testbmc.Start(t, profile, m, "52:54:00:00:00:01").URL, Username: testbmc.Username,
+				Password: testbmc.Password, TLS: testbmc.Client.Transport.(*http.Transport).TLSClientConfig}
+			require.NoError(t, a.PowerOff(t.Context()))
+			require.False(t, m.Running())
+		})
+	}
 }
 
 func TestAcknowledgementIsNoProof(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -147,7 +148,8 @@ func newBenchHost(b *testing.B, i int, servers []string, lines *uplinks, peers b
 	id := structs.HostID(nomadlike.NewUUID())
 	reg, err := rpc.Call[instances.HostRegisterResponse](b.Context(), h.pool, servers[0], "Host.Register",
 		&instances.HostRegisterRequest{Host: instances.Host{ID: id, Name: fmt.Sprint("host-", i),
-			Zone: "nova", Session: c.session, DriverHealthy: true, RPCAddr: c.cfg.Advertise}})
+			Zone: "nova", Session: c.session, DriverHealthy: true, RPCAddr: c.cfg.Advertise,
+			Format: fsm.FormatCurrent}})
 	require.NoError(b, err)
 	c.hosts[id] = &Host{c: c, epoch: reg.Host.Epoch}
 	c.goRun(c.ctx, c.announceFetched)

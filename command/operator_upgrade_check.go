@@ -103,6 +103,18 @@ func when(found bool, format string, args ...any) []string {
 	return []string{fmt.Sprintf(format, args...)}
 }
 
+// tooOld returns what the servers of this program would refuse. A host that is down can be upgraded
+// before it returns.
+func (f *upgradeFacts) tooOld() []string {
+	const previous = uint32(fsm.FormatPrevious)
+	found := when(f.format < previous, "the servers use log format %d", f.format)
+	for i := range f.hosts {
+		h := &f.hosts[i]
+		found = append(found, when(h.Format < previous && h.Status != "down", "host %s", h.Name)...)
+	}
+	return found
+}
+
 func (f *upgradeFacts) serverChecks() []upgradeCheck {
 	var unhealthy, ahead, copying []string
 	voters := 0
@@ -118,6 +130,8 @@ func (f *upgradeFacts) serverChecks() []upgradeCheck {
 	own := uint32(fsm.FormatCurrent)
 	formats := fmt.Sprintf("the cluster uses %d, and this program knows %d", f.format, own)
 	return []upgradeCheck{
+		checked("release", "none is before "+fsm.PreviousRelease, checkFailure,
+			"install "+fsm.PreviousRelease+" first", f.tooOld()),
 		checked("log format", formats+pick(own > f.format, "; read the steps for each newer format", ""),
 			checkFailure, "it cannot run here", when(own < f.format, "%s", formats)),
 		checked("server health", "all are healthy", checkFailure, "repair or remove them first", unhealthy),

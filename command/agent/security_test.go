@@ -32,6 +32,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -94,7 +95,7 @@ func (r *rigged) joined(name string) *machine {
 
 func (m *machine) register(addr string) error {
 	return m.call("Host.Register", &instances.HostRegisterRequest{
-		Host: instances.Host{ID: m.ID, Name: m.Name, RPCAddr: addr}})
+		Host: instances.Host{ID: m.ID, Name: m.Name, RPCAddr: addr, Format: fsm.FormatCurrent}})
 }
 
 // streamed marks the first value of a stream.

@@ -18,15 +18,20 @@ import (
 
 func now() structs.Time { return structs.TimeOf(time.Now()) }
 
-// ensureSettings writes the default settings of a new cluster.
+// ensureSettings writes the default settings of a new cluster, or raises the format of an old one. It
+// must be the first duty: all other code relies on fsm.FormatPrevious.
 func (s *Server) ensureSettings(ctx context.Context) (func(), error) {
 	if settings.HasClusterSettings(s.store.Snapshot()) {
-		return nil, nil
+		return nil, s.raiseOldFormat(ctx)
+	}
+	format, err := commonFormat(s.Survey(ctx))
+	if err != nil {
+		return nil, err
 	}
 	d := settings.DefaultClusterSettings()
 	d.ClusterID, d.Region, d.CreatedAt = nomadlike.NewUUID(), s.cfg.Region, now()
-	d.Format = commonFormat(s.Survey(ctx))
-	_, err := settings.ClusterSettingsSet.Propose(ctx, asLeader{s}, &settings.ClusterSettingsRequest{
+	d.Format = format
+	_, err = settings.ClusterSettingsSet.Propose(ctx, asLeader{s}, &settings.ClusterSettingsRequest{
 		Settings: d, OnlyIfAbsent: true})
 	return nil, err
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -46,29 +47,84 @@ func (s *Server) fit(ctx context.Context, typ fsm.Type, body []byte) ([]byte, er
 	return fsm.Fit(s.format(), typ, body)
 }
 
-func formatOf(server *structs.ServerIdentity) fsm.Format {
-	return max(fsm.Format(server.Format), fsm.FormatFirst)
+// requireRelease refuses a server or host that knows only formats from before the previous release.
+func requireRelease(role, name string, knows fsm.Format) error {
+	if knows >= fsm.FormatPrevious {
+		return nil
+	}
+	return structs.Errorf(structs.KindNotSupported, "%s %s runs a release that is too old: install %s there first",
+		role, name, fsm.PreviousRelease)
 }
 
-// commonFormat returns the newest format that all servers can apply. A voter that does not answer
-// may return with any version.
-func commonFormat(all []nomadlike.PeerStatus) fsm.Format {
+var errOldCluster = structs.Errorf(structs.KindUnavailable,
+	"the cluster's log format is too old for this server: install %s on every server first", fsm.PreviousRelease)
+
+// requireClusterFormat keeps this server from serving while it follows an older leader that has not
+// reached fsm.FormatPrevious. r must be up to date.
+func (s *Server) requireClusterFormat(r state.Reader) error {
+	if settings.Reached(r, fsm.FormatPrevious) {
+		return nil
+	}
+	s.oldClusterLogged.Do(func() { s.logger.Error("this server refuses requests", "error", errOldCluster) })
+	return errOldCluster
+}
+
+// commonFormat returns the newest format that all servers can apply, or an error if one is too old. A
+// voter that does not answer may return with the previous release.
+func commonFormat(all []nomadlike.PeerStatus) (fsm.Format, error) {
 	common := fsm.FormatCurrent
 	for _, p := range all {
 		if p.Answer != nil {
-			common = min(common, formatOf(p.Answer))
+			knows := fsm.Format(p.Answer.Format)
+			if err := requireRelease("server", p.Addr, knows); err != nil {
+				return 0, err
+			}
+			common = min(common, knows)
 		} else if p.Voter {
-			return fsm.FormatFirst
+			common = min(common, fsm.FormatPrevious)
 		}
 	}
-	return common
+	return common, nil
+}
+
+// raiseOldFormat brings the data of an older release to fsm.FormatPrevious or a newer format. A new
+// leader must do that before it proposes anything else.
+//
+// A silent minority does not delay it, because only a working leader can remove a lost server. An older
+// server that returns stops at the new format.
+func (s *Server) raiseOldFormat(ctx context.Context) error {
+	if s.format() >= fsm.FormatPrevious {
+		return nil
+	}
+	all := s.Survey(ctx)
+	if !mostVotersAnswer(all) {
+		return errors.New("cannot raise the log format of an older release: too few servers answer")
+	}
+	if err := s.raiseFormat(ctx, all); err != nil {
+		return err
+	}
+	return s.requireClusterFormat(s.Stale()) // raiseFormat does nothing if the peers have changed
+}
+
+func mostVotersAnswer(all []nomadlike.PeerStatus) bool {
+	voters, answers := 0, 0
+	for _, p := range all {
+		if !p.Voter {
+			continue
+		}
+		voters++
+		if p.Answer != nil {
+			answers++
+		}
+	}
+	return answers > voters/2
 }
 
 // raiseFormat makes the cluster use the newest format that all servers can apply.
 func (s *Server) raiseFormat(ctx context.Context, all []nomadlike.PeerStatus) error {
-	common := commonFormat(all)
-	if common <= s.format() {
-		return nil
+	common, err := commonFormat(all)
+	if err != nil || common <= s.format() {
+		return err
 	}
 	return s.ifPeersAre(all, func() error {
 		s.logger.Info("all servers are upgraded, raising the log format", "format", common)

@@ -287,7 +287,7 @@ func (c *testCluster) host(name string) *host {
 	session := nomadlike.NewUUID()
 	reg := func(m *endpoint) (*instances.Host, error) {
 		r, err := rpc.Call[instances.HostRegisterResponse](ctx, m.pool, m.addr, "Host.Register",
-			&instances.HostRegisterRequest{Host: instances.Host{ID: h.id, Name: name,
+			&instances.HostRegisterRequest{Host: instances.Host{ID: h.id, Name: name, Format: fsm.FormatCurrent,
 				Zone: "nova", Session: session, DriverHealthy: true, RPCAddr: "127.0.0.1:1", Total: instances.Resources{
 					VCPUs: 1000, MemoryMiB: 1 << 20, DiskGiB: 10000}}})
 		if err != nil {

@@ -32,6 +32,9 @@ func (s *Server) Health(ctx context.Context) error {
 	if s.store.Wait(ctx, index) != nil {
 		return errCatchingUp
 	}
+	if err := s.requireClusterFormat(s.Stale()); err != nil {
+		return err
+	}
 	s.synced.Store(true)
 	s.current.Store(true)
 	return nil

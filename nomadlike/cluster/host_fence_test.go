@@ -10,7 +10,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
@@ -75,18 +74,6 @@ func TestHostsThatMayReturnAreNotEvacuated(t *testing.T) {
 	require.Equal(t, hosts[:1], after(time.Second))
 	require.Empty(t, after(time.Second))
 	require.Equal(t, hosts[:1], after(lostHostRetry))
-}
-
-func TestUpgradedClientRegistersAgain(t *testing.T) {
-	t.Parallel()
-	c := newClusterWith(t, 1, options{memory: true, ttl: time.Hour})
-	c.leader()
-	x := (&compute{t: t, c: c, id: "h", session: "a"}).register() // as the old format has recorded it
-	require.True(t, x.beat())
-	r, err := callAny[instances.HostHeartbeatResponse](x, "Host.Heartbeat", &instances.HostHeartbeatRequest{
-		Beats: []instances.HostBeat{{HostID: x.id, Epoch: x.epoch, Format: fsm.FormatCurrent}}})
-	require.NoError(t, err)
-	require.Equal(t, []structs.HostID{x.id}, r.Register)
 }
 
 // workUntil reports the success of an instance's steps until it has a state.

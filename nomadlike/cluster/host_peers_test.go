@@ -32,7 +32,8 @@ func TestPeersFollowTheHostByName(t *testing.T) {
 	for _, step := range [][2]string{{"d", ""}, {"b", "b"}, {"e", "eb"}, {"a", "eab"}, {"c", "eab"}} {
 		_, err := callAny[instances.HostRegisterResponse](&compute{t: t, c: c}, "Host.Register",
 			&instances.HostRegisterRequest{Network: &networks.Agent{Tunnel: tunnel},
-				Host: instances.Host{ID: structs.HostID(step[0]), Name: step[0], RPCAddr: step[0] + ":1"}})
+				Host: instances.Host{ID: structs.HostID(step[0]), Name: step[0], RPCAddr: step[0] + ":1",
+					Format: fsm.FormatCurrent}})
 		require.NoError(t, err)
 		require.Equal(t, step[1], peers("d"))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -249,6 +250,9 @@ func (s *Server) hostRegister(ctx context.Context,
 	if err := requireHost(req.Host.ID); err != nil {
 		return nil, err
 	}
+	if err := requireRelease("host", req.Host.Name, req.Host.Format); err != nil {
+		return nil, err
+	}
 	if err := req.Host.Topology.Validate(); err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "host %s reports invalid hardware: %v", req.Host.Name, err)
 	}
@@ -325,8 +329,8 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 	s.leases.mu.Lock()
 	for _, b := range req.Beats {
 		h := instances.GetHost(r, b.HostID)
-		if h == nil || h.Status == instances.HostDown || !s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(r, h) ||
-			!formatRecorded(r, h, b) {
+		if h == nil || h.Status == instances.HostDown || h.Format < fsm.FormatPrevious ||
+			!s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(r, h) || !formatRecorded(r, h, b) {
 			resp.Register = append(resp.Register, b.HostID)
 			continue
 		}
@@ -415,10 +419,10 @@ func (s *Server) hostWatch(ctx context.Context, stream rpc.Stream) error {
 	sent, leftovers, first := uint64(0), uint64(0), true
 	var stop *instances.StopList
 	for r := range s.work.states(ctx, req.HostID) {
-		h := instances.GetHost(r, req.HostID)
-		if h == nil || h.Epoch != req.Epoch {
-			return structs.Errorf(structs.KindConflict, "host %s has a newer session", req.HostID)
+		if err := checkHostSession(r, networks.HostSession{HostID: req.HostID, Epoch: req.Epoch}); err != nil {
+			return err
 		}
+		h := instances.GetHost(r, req.HostID)
 		open := slices.Collect(instances.OperationsOnHost(r, h.ID))
 		batch := &instances.WorkBatch{Index: r.Index(), Work: changedWork(r, open, sent),
 			Reconcile: !first && h.Leftovers != leftovers}
@@ -505,8 +509,8 @@ func (s *Server) hostReconcile(ctx context.Context,
 	}
 	defer release()
 	r := state.Remembering(s.store.Snapshot()) // each guest's instance and claim are looked at many times
-	if h := instances.GetHost(r, req.HostID); h == nil || h.Epoch != req.Epoch {
-		return nil, structs.Errorf(structs.KindConflict, "host %s has a newer session", req.HostID)
+	if err := checkHostSession(r, networks.HostSession{HostID: req.HostID, Epoch: req.Epoch}); err != nil {
+		return nil, err
 	}
 	for _, a := range req.Arrivals {
 		if a.Index < state.IndexOffset(r) { // the state accounts for the migrations since its restore

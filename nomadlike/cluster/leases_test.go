@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -31,8 +32,8 @@ type compute struct {
 
 func (x *compute) hostRecord() instances.Host {
 	return instances.Host{ID: x.id, Name: string(x.id), Zone: "nova", Session: x.session, DriverHealthy: true,
-		RPCAddr: x.rpcAddr,
-		Total:   instances.Resources{VCPUs: 1000, MemoryMiB: 1 << 20, DiskGiB: 10000}}
+		RPCAddr: x.rpcAddr, Format: fsm.FormatCurrent,
+		Total: instances.Resources{VCPUs: 1000, MemoryMiB: 1 << 20, DiskGiB: 10000}}
 }
 
 func callAny[Resp any](x *compute, method string, req any) (*Resp, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/consensus"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -123,12 +124,15 @@ func (s *Server) admit(ctx context.Context, id structs.ServerID, addr string) er
 	if r.ID != id || r.Addr != "" && r.Addr != addr { // a proxy could pass the call on to a real server
 		return fmt.Errorf("server %s at %s answers there", r.ID, r.Addr)
 	}
+	if err := requireRelease("server", addr, fsm.Format(r.Format)); err != nil {
+		return err
+	}
 	if err := s.requireMoved(ctx, id, addr); err != nil {
 		return err
 	}
 	s.peersMu.Lock()
 	defer s.peersMu.Unlock()
-	if has, want := formatOf(r), s.format(); has < want {
+	if has, want := fsm.Format(r.Format), s.format(); has < want {
 		return fmt.Errorf("it can apply log format %d (want %d): upgrade it", has, want)
 	}
 	if err := s.removePredecessor(id, addr); err != nil {

@@ -11,12 +11,14 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// checkHostSession refuses a client whose host has a newer session.
+// checkHostSession refuses a client whose host has a newer session, or whose release is too old. The
+// session of such a release may be left from before the servers' upgrade.
 func checkHostSession(r state.Reader, s networks.HostSession) error {
-	if h := instances.GetHost(r, s.HostID); h == nil || h.Epoch != s.Epoch {
+	h := instances.GetHost(r, s.HostID)
+	if h == nil || h.Epoch != s.Epoch {
 		return structs.Errorf(structs.KindConflict, "host %s has a newer session", s.HostID)
 	}
-	return nil
+	return requireRelease("host", h.Name, h.Format)
 }
 
 // registerNetwork stores what the network agent of a host can do. The host is not registered yet,

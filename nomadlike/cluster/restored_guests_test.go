@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
@@ -48,7 +49,7 @@ func TestRestoredResizeEndsOnlyWithoutItsGuest(t *testing.T) {
 	t.Parallel()
 	saved, file := state.NewStore(), new(bytes.Buffer)
 	tx := saved.Begin(1)
-	instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", Status: instances.HostUp})
+	instances.PutHost(tx, &instances.Host{ID: "h", Name: "h", Status: instances.HostUp, Format: fsm.FormatCurrent})
 	for _, ins := range []*instances.Instance{{ID: "here", MigrationID: "m1"}, {ID: "gone", MigrationID: "m2"}} {
 		ins.ProjectID, ins.HostID, ins.VM = "p", "h", instances.VMResized
 		instances.PutInstance(tx, ins)

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/broker"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -148,6 +149,9 @@ func (d workerDeps) Dequeue(ctx context.Context, most int) ([]broker.Lease, erro
 	}
 	if addr == "" {
 		return d.s.broker.Dequeue(ctx, most)
+	}
+	if d.s.format() < fsm.FormatPrevious { // the plans would not fit an older cluster
+		return nil, errOldCluster
 	}
 	ctx, cancel := context.WithTimeout(ctx, dequeueWait+dequeueMargin)
 	defer cancel()

@@ -174,7 +174,9 @@ type Server struct {
 	tooLittleRoom atomic.Bool // see watchPeers
 	clock         *clock.Guard
 
-	usedFormat atomic.Uint32 // see format
+	usedFormat       atomic.Uint32 // see format
+	oldClusterLogged sync.Once     // see requireClusterFormat
+
 	identities identityLease
 	checks     stateChecks
 
@@ -389,6 +391,9 @@ func (s *Server) Read(ctx context.Context) (state.Reader, error) {
 				return nil, structs.Errorf(structs.KindUnavailable,
 					"this server is behind the leader and did not catch up in time")
 			}
+			err = s.requireClusterFormat(s.Stale())
+		}
+		if err == nil {
 			s.synced.Store(true)
 			s.current.Store(true)
 			s.identities.renew(asked)

@@ -16,22 +16,16 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// surveyOf returns a server for each letter: healthy, old, sick or absent. Capitals are voters.
+// surveyOf returns a server for each letter: healthy, of the previous release, older, sick or absent.
+// Capitals are voters.
 func surveyOf(letters string) (all []nomadlike.PeerStatus) {
-	answers := map[rune]*structs.ServerIdentity{'h': {Format: 99}, 'o': {}, 's': {Format: 99, Problem: "full disk"}}
+	answers := map[rune]*structs.ServerIdentity{'h': {Format: 99}, 'p': {Format: uint32(fsm.FormatPrevious)},
+		'o': {Format: uint32(fsm.FormatPrevious - 1)}, 's': {Format: 99, Problem: "full disk"}}
 	for i, letter := range letters {
 		peer := nomadlike.Peer{ID: structs.ServerID(strconv.Itoa(i)), Voter: unicode.IsUpper(letter)}
 		all = append(all, nomadlike.PeerStatus{Peer: peer, Answer: answers[unicode.ToLower(letter)]})
 	}
 	return all
-}
-
-func TestCommonFormat(t *testing.T) {
-	t.Parallel()
-	for servers, want := range map[string]fsm.Format{"HHS": fsm.FormatCurrent, "HHHa": fsm.FormatCurrent,
-		"HHO": fsm.FormatFirst, "HHA": fsm.FormatFirst, "HHHo": fsm.FormatFirst} {
-		require.Equal(t, want, commonFormat(surveyOf(servers)), servers)
-	}
 }
 
 func TestDeadServer(t *testing.T) {

@@ -53,7 +53,13 @@ const (
 	FormatKeeping Format = 19
 	// FormatCurrent is the newest format that this program can apply.
 	FormatCurrent = FormatKeeping
+	// FormatPrevious is the format of PreviousRelease. Servers refuse older agents, and raise the format of
+	// older data before they serve. So only the state machine, which replays old logs, meets older formats.
+	FormatPrevious = FormatVersions
 )
+
+// PreviousRelease is the oldest release whose agents work together with this program.
+const PreviousRelease = "0.2.0"
 
 // typeFormats has the formats that introduced the types which FormatFirst lacks.
 var typeFormats = map[Type]Format{}

@@ -61,8 +61,8 @@ type ClusterSettings struct {
 // ClusterSettingsKey is the id of the only record.
 const ClusterSettingsKey = "cluster"
 
-// DefaultClusterSettings returns the settings of a new cluster. The proposer must add the id and
-// the time.
+// DefaultClusterSettings returns the settings of a new cluster. The proposer must add the id, the
+// time and the format. Old logs have entries that were applied without settings, in fsm.FormatFirst.
 func DefaultClusterSettings() ClusterSettings {
 	return ClusterSettings{Region: "RegionOne", Format: fsm.FormatFirst, CPURatio: 4, MemoryRatio: 1, DiskRatio: 1,
 		DefaultQuota: DefaultQuotaLimits()}

@@ -96,6 +96,7 @@ func testReleasedDataLeadsRegions(t *testing.T, dir string) {
 	server.bin = ""
 	server.start()
 	awaitOutput(server, "raising the log format")
+	east.awaitHealth()
 	listens := func() error {
 		conn, err := net.DialTimeout("tcp", server.ip+":4749", time.Second)
 		if err != nil {

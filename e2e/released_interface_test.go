@@ -3,9 +3,7 @@
 package e2e
 
 import (
-	"errors"
 	"go/types"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,18 +21,13 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/released"
 )
 
-// The Go packages, the driver protocol, the routes and the command line of each release are all still there.
+// The Go packages, the driver protocol, the routes and the command line of the latest release are all still there.
 // command/agent/config tests its settings.
 func TestReleasedInterfaces(t *testing.T) {
 	program, err := binary()
 	require.NoError(t, err)
 	newPackages, newCommands := publicPackages(t, ".."), commandLine(t, program)
-	released.Each(t, func(t *testing.T, commit string) {
-		testReleasedInterfaces(t, buildCommit(t, commit), newPackages, newCommands)
-	})
-}
-
-func testReleasedInterfaces(t *testing.T, old string, newPackages map[string]*types.Package, newCommands []string) {
+	old := buildCommit(t, released.Latest())
 	oldPackages := publicPackages(t, old)
 	for path, was := range oldPackages {
 		require.Contains(t, newPackages, path)
@@ -137,12 +130,9 @@ func routes(t *testing.T, dir string) (all []string) {
 }
 
 // walkedRoutes returns the routes below /v1 of a checkout, from routes.tsv. Its test keeps the file equal to the
-// route tables, while the pages of some releases lack routes.
+// route tables.
 func walkedRoutes(t *testing.T, dir string) (all []string) {
 	text, err := os.ReadFile(filepath.Join(dir, "server/tests/walk/testdata/routes.tsv"))
-	if errors.Is(err, fs.ErrNotExist) { // its place in the releases up to 3c763d48
-		text, err = os.ReadFile(filepath.Join(dir, "server/walk/testdata/routes.tsv"))
-	}
 	require.NoError(t, err)
 	var prefix string
 	for line := range strings.Lines(string(text)) {

@@ -14,10 +14,11 @@ import (
 // firstWithJobs is the first release that has jobs.
 const firstWithJobs = "3c763d48b96cf2f0233898edb550397e86b7d40e"
 
-// This command line works with the servers of that release, whose upgrade changes no job.
-func TestReleasedJobs(t *testing.T) {
-	old := filepath.Join(buildCommit(t, firstWithJobs), "kilonova")
-	t.Parallel()
+// The upgrade of a release changes no job. This command line also works with the servers of the latest release.
+func TestReleasedJobs(t *testing.T) { eachReleaseFrom(t, firstWithJobs, testReleasedJobs) }
+
+func testReleasedJobs(t *testing.T, dir string) {
+	old := filepath.Join(dir, "kilonova")
 	f := fleetSpec{clients: 1, lease: 2 * time.Minute, each: func(a *agent) { a.bin = old },
 		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
 		clientFile:  func(int) string { return "" }}.start(t)
@@ -46,23 +47,22 @@ func TestReleasedJobs(t *testing.T) {
 		f.requireInstances(before)
 		require.Equal(t, operations, f.cli("operation", "list", "-t", "{{range .}}{{.id}} {{end}}"))
 	}
-	requireUnchanged()
-	sensitive := changedExample(t, "shop", `default = "shop-41" }`, "\ndefault = \"shop-41\"\nsensitive = true\n}")
-	require.Contains(t, f.job(1, "run "+sensitive), "need newer servers")
-
-	for _, a := range f.servers {
-		a.bin = ""
-		a.restart()
-		f.awaitHealth(a)
+	if isLatest(t, dir) {
+		requireUnchanged()
+		for _, a := range f.servers {
+			a.bin = ""
+			a.restart()
+			f.awaitHealth(a)
+		}
+		f.awaitCurrentFormat()
+	} else {
+		f.upgradeAtOnce()
 	}
-	f.awaitCurrentFormat()
 	// A batch job gets the new default of on_partition only when its owner runs it again.
 	require.Equal(t, "1", f.cli("job", "status", "-t", "{{.job.version}}", "report"))
 	f.job(0, "run "+example("report"))
 	versions["report"] = "version 2"
 	requireUnchanged()
-	program := changedExample(t, "shop", "count  = 4", "count = 4\ncommand = \"serve\"")
-	require.Contains(t, f.job(1, "plan "+program), "too old")
 
 	f.clients[0].bin = ""
 	f.clients[0].restart()

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/internal/released"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
 
 // oldBuilds has a directory for each commit that tests have built. TestMain removes them.
@@ -45,22 +48,63 @@ func buildCommit(t *testing.T, commit string) string {
 	return dir
 }
 
-// eachRelease runs a parallel subtest for each release, with the result of buildCommit.
+// eachRelease runs a parallel subtest for each release, with the result of buildCommit. It is for stored data,
+// because only the programs of the latest release work together with this one.
 func eachRelease(t *testing.T, test func(t *testing.T, dir string)) {
-	for _, commit := range released.Commits() {
+	eachReleaseFrom(t, released.Commits()[0], test)
+}
+
+// eachReleaseFrom is eachRelease without the releases before first.
+func eachReleaseFrom(t *testing.T, first string, test func(t *testing.T, dir string)) {
+	commits := released.Commits()
+	commits = commits[slices.Index(commits, first):]
+	for _, commit := range commits {
 		buildCommit(t, commit)
 	}
 	t.Parallel()
-	released.Each(t, func(t *testing.T, commit string) {
-		t.Parallel()
-		test(t, buildCommit(t, commit))
+	for _, commit := range commits {
+		t.Run(commit[:8], func(t *testing.T) {
+			t.Parallel()
+			test(t, buildCommit(t, commit))
+		})
+	}
+}
+
+// isLatest reports whether a result of buildCommit is that of the latest release.
+func isLatest(t *testing.T, dir string) bool { return dir == buildCommit(t, released.Latest()) }
+
+// upgradeAtOnce stops all agents, and starts them with this program. That works from every release.
+func (f *fleet) upgradeAtOnce() {
+	f.t.Helper()
+	for _, a := range slices.Concat(f.clients, f.servers) {
+		a.stop()
+	}
+	for _, a := range slices.Concat(f.servers, f.clients) {
+		a.bin = ""
+		a.start()
+	}
+	for _, a := range f.servers {
+		f.awaitHealth(a)
+	}
+	f.awaitCurrentFormat()
+	eventually(f.t, 2*time.Minute, "the hosts have registered again", func() error {
+		var list struct{ Hosts []api.Host }
+		if err := f.native("/v1/hosts", &list); err != nil {
+			return err
+		}
+		for _, h := range list.Hosts {
+			if h.Status != "up" || h.Format != uint32(fsm.FormatCurrent) {
+				return fmt.Errorf("%s is %s with format %d", h.Name, h.Status, h.Format)
+			}
+		}
+		return nil
 	})
 }
 
-// The command line and the example driver of each release work with this agent.
-func TestReleasedPrograms(t *testing.T) { eachRelease(t, testReleasedPrograms) }
-
-func testReleasedPrograms(t *testing.T, old string) {
+// The command line and the example driver of the latest release work with this agent.
+func TestReleasedPrograms(t *testing.T) {
+	old := buildCommit(t, released.Latest())
+	t.Parallel()
 	disk := filepath.Join(t.TempDir(), "disk")
 	require.NoError(t, os.WriteFile(disk, []byte(strings.Repeat("disk", 1024)), 0o600))
 	f := newSite(t, 1, 0, func(s *site) {
@@ -105,22 +149,31 @@ func testReleasedPrograms(t *testing.T, old string) {
 	}
 }
 
-// upgradeUnderWrites gives one agent after the other this program, while the guest writes to two copies.
-func (r *volumeSite) upgradeUnderWrites() {
+// upgradeUnderWrites gives the agents this program, while the guest writes to two copies. With rolling, it
+// restarts one agent after the other.
+func (r *volumeSite) upgradeUnderWrites(rolling bool) {
 	r.create("busy", "--size 1 --type double")
 	r.shell.run(fmt.Sprintf("mke2fs -q %[1]s && mkdir /busy && mount -t ext4 %[1]s /busy", r.attach("busy")))
 	r.count("/busy/counter")
 	own, other := r.hosts()
-	for _, a := range []*agent{r.servers[0], own, other} {
+	install := func(a *agent) {
 		a.stop()
 		a.bin = ""
 		a.start()
 		r.waitHosts(len(r.clients))
-		if a == own { // a snapshot replaces the daemons, so that those of both programs work together
-			r.os("volume snapshot create --force --volume busy mixed")
-			r.await("snapshot mixed", "status", "available")
-			r.counted("counter")
-		}
+	}
+	if rolling {
+		install(r.servers[0])
+		install(own)
+	} else {
+		r.upgradeAtOnce()
+	}
+	// A snapshot replaces the daemons, so that those of both programs work together.
+	r.os("volume snapshot create --force --volume busy mixed")
+	r.await("snapshot mixed", "status", "available")
+	r.counted("counter")
+	if rolling {
+		install(other)
 	}
 	r.requireNumbers("/busy/counter", r.counted("counter"))
 	r.await("busy", "replication_status", "enabled")
@@ -162,7 +215,7 @@ func testReleasedData(t *testing.T, dir string) {
 	}
 	before := listed()
 
-	r.upgradeUnderWrites()
+	r.upgradeUnderWrites(isLatest(t, dir))
 	require.Equal(t, before, listed(), "from the server's data directory")
 	r.os("flavor create later")
 	r.operate(server, "operator snapshot restore "+backup)

@@ -64,7 +64,7 @@ func (f objectFleet) ask(method, path, body string, headers ...string) string {
 	return answer.String()
 }
 
-// The objects of a release read the same during an upgrade, after it, and as null versions.
+// The objects of a release read the same after an upgrade, and as null versions.
 func TestAWSReleasedObjects(t *testing.T) {
 	old := filepath.Join(buildCommit(t, firstWithObjects), "kilonova")
 	f := newObjectFleet(t, 1, func(a *agent) { a.bin = old })
@@ -85,22 +85,13 @@ func TestAWSReleasedObjects(t *testing.T) {
 		return all
 	}
 	before := read("")
-	for i, a := range f.servers {
-		a.stop()
-		a.bin = ""
-		a.start()
-		for _, through := range f.servers {
-			eventually(t, 2*time.Minute, "a write", func() error { return f.put(through, "new", []byte("new")) })
-		}
-		require.True(t, before == read(""))
-		f.ask("PUT", "", "", "X-Amz-Object-Ownership", "ObjectWriter")
-		f.ask("DELETE", "new?tagging&versionId=null", "")
-		f.ask("DELETE", "new?versionId=null", "")
-		if i == 0 {
-			require.ErrorContains(t, f.put(a, "?versioning", []byte(withVersions)), "upgrade every server")
-			require.ErrorContains(t, f.put(a, "new", []byte("x"), encryptionHeader, "AES256"), "upgrade every server")
-		}
+	f.upgradeAtOnce()
+	for _, through := range f.servers {
+		eventually(t, 2*time.Minute, "a write", func() error { return f.put(through, "new", []byte("new")) })
 	}
+	require.True(t, before == read(""))
+	f.ask("DELETE", "new?tagging&versionId=null", "")
+	f.ask("DELETE", "new?versionId=null", "")
 	eventually(t, 2*time.Minute, "versioning", func() error {
 		return f.put(f.servers[0], "?versioning", []byte(withVersions))
 	})

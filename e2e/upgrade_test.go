@@ -36,18 +36,13 @@ func (f *fleet) awaitCurrentFormat() {
 	})
 }
 
-// A cluster of each release is upgraded agent by agent under load. Without -long, only the latest release takes
-// more than one way.
+// A cluster of the latest release is upgraded agent by agent under load.
 func TestRollingUpgrade(t *testing.T) {
-	latest := buildCommit(t, released.Latest())
-	eachRelease(t, func(t *testing.T, dir string) {
-		previous := filepath.Join(dir, "kilonova")
-		t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
-		if dir == latest || *long {
-			t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })
-			t.Run("large state", func(t *testing.T) { upgradeLargeState(t, previous) })
-		}
-	})
+	previous := filepath.Join(buildCommit(t, released.Latest()), "kilonova")
+	t.Parallel()
+	t.Run("leader first", func(t *testing.T) { upgrade(t, previous, false) })
+	t.Run("leader last", func(t *testing.T) { upgrade(t, previous, true) })
+	t.Run("large state", func(t *testing.T) { upgradeLargeState(t, previous) })
 }
 
 func upgrade(t *testing.T, previous string, leaderLast bool) {

@@ -1,5 +1,5 @@
-// Package released gives tests the releases, whose programs and data must keep working. The file commits
-// lists them, the oldest first.
+// Package released gives tests the releases. The data of all of them must stay readable, and the
+// programs of the latest must keep working. The file commits lists them, the oldest first.
 package released
 
 import (
@@ -21,13 +21,6 @@ func Commits() []string { return strings.Fields(commits) }
 
 // Latest returns the hash of the latest release.
 func Latest() string { return Commits()[len(Commits())-1] }
-
-// Each runs a subtest for each release.
-func Each(t *testing.T, test func(t *testing.T, commit string)) {
-	for _, commit := range Commits() {
-		t.Run(commit[:8], func(t *testing.T) { test(t, commit) })
-	}
-}
 
 // File returns a file of a release, by its path from the top of the checkout.
 func File(t testing.TB, commit, path string) string {

@@ -34,7 +34,7 @@ const (
 	// onlyLong are the tests that need -long, and deeperWithLong those that have more cases with it.
 	onlyLong = "Coverage|ElectionWithManyHosts|CloudInit|EncryptedDisks|GoInstall|BuildOffline|VMware|" +
 		"CinderWithKilledServers"
-	deeperWithLong = "GroupSnapshots|KilledWhileARealGuest|VolumeJobs|KilledVolumeWork|RollingUpgrade|WithCinder|" +
+	deeperWithLong = "GroupSnapshots|KilledWhileARealGuest|VolumeJobs|KilledVolumeWork|WithCinder|" +
 		"LentVolume"
 )
 

@@ -47,14 +47,12 @@ func TestFullFixtureSetsEverySetting(t *testing.T) {
 	})
 }
 
-// The fixture of the release sets each of its settings.
+// The fixture of the latest release sets each of its settings.
 func TestReleasedSettings(t *testing.T) {
 	t.Parallel()
-	released.Each(t, func(t *testing.T, commit string) {
-		text := released.File(t, commit, "command/agent/config/testdata/full.hcl")
-		_, problems := load(t, "-config", configtest.WriteFile(t, configtest.FixtureDir(t), "full.hcl", text))
-		require.Empty(t, problems)
-	})
+	text := released.File(t, released.Latest(), "command/agent/config/testdata/full.hcl")
+	_, problems := load(t, "-config", configtest.WriteFile(t, configtest.FixtureDir(t), "full.hcl", text))
+	require.Empty(t, problems)
 }
 
 func withoutLabels(path string) string {

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 )
 
 // The statuses of a job.
@@ -203,22 +202,12 @@ func (c *Client) RunPlannedJob(ctx context.Context, spec *JobSpec, checkIndex st
 	return j, err
 }
 
-// putJob sends a spec to a path below its job. An older server gets it without its source, unless that hides values.
+// putJob sends a spec to a path below its job.
 func (c *Client) putJob(ctx context.Context, path string, query url.Values, spec *JobSpec, out any) error {
 	if spec == nil || spec.Name == "" {
 		return errors.New("the job has no name (want JobSpec.Name)")
 	}
-	err := c.exchange(ctx, http.MethodPut, jobPath(spec.Name)+path, query, spec, out)
-	unknown := IsStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "'source' was unexpected")
-	if spec.Source == nil || !unknown {
-		return err
-	}
-	if len(spec.Source.Sensitive) > 0 {
-		return fmt.Errorf("sensitive variables need newer servers: %w", err)
-	}
-	bare := *spec
-	bare.Source = nil
-	return c.putJob(ctx, path, query, &bare, out)
+	return c.exchange(ctx, http.MethodPut, jobPath(spec.Name)+path, query, spec, out)
 }
 
 // ScaleRequest sets the number of slots of a group. Group may be "" if the job has only one.

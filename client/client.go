@@ -28,7 +28,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/blobstream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/guestdata/guesthttp"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -386,8 +385,7 @@ func (c *Client) heartbeats(ctx context.Context) {
 		for id, h := range c.hosts {
 			h.mu.Lock()
 			if h.epoch != 0 {
-				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: h.epoch, Format: fsm.FormatCurrent,
-					ChecksDropped: h.checksDropped})
+				req.Beats = append(req.Beats, instances.HostBeat{HostID: id, Epoch: h.epoch})
 			}
 			h.mu.Unlock()
 		}

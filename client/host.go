@@ -70,10 +70,8 @@ type Host struct {
 	// session has the host.
 	doubted bool
 	// checks are the failed checks of the agent, see SetChecks.
-	checks []instances.FailedCheck
-	// checksDropped is set if servers of an older format did not store the failed checks.
-	checksDropped bool
-	reserved      instances.Resources // resources that are not available to instances
+	checks   []instances.FailedCheck
+	reserved instances.Resources // resources that are not available to instances
 	// system is what the driver has last said of the host, and knownSystem what the cluster has.
 	system, knownSystem connectorSystem
 	// images has the hashes of the images of this host's instances, from the last reconciliation.
@@ -516,7 +514,6 @@ func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uin
 		h.registered = time.Now()
 	}
 	h.epoch, h.doubted = resp.Host.Epoch, false
-	h.checksDropped = len(resp.Host.FailedChecks) < len(host.FailedChecks)
 	h.register = h.fingerprint != fp || h.reserved != reserved || h.askCaps && fp.Healthy ||
 		!slices.Equal(h.checks, checks) || h.system != system
 	h.knownSystem = system

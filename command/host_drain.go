@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -94,9 +93,7 @@ func (c *hostDrain) run(ctx context.Context, s *session, args []string) error {
 	case c.cancel:
 		return c.cancelDrains(ctx)
 	}
-	if _, err := c.client.DrainHosts(ctx, c.hosts, c.options); api.IsStatus(err, http.StatusNotFound) {
-		return fmt.Errorf("%w; an agent of an earlier release needs `kilonova host drain` of that release", err)
-	} else if err != nil {
+	if _, err := c.client.DrainHosts(ctx, c.hosts, c.options); err != nil {
 		return err
 	}
 	for _, name := range c.hosts {

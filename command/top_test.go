@@ -14,9 +14,9 @@ func TestTop(t *testing.T) {
 	c := newNetworkCloud(t)
 	do(t, "network create -cidr 10.1.0.0/24 web")
 	do(t, "instance run -flavor 1 -image disk one")
-	older := run(t, "instance", "top")
-	require.Regexp(t, `one +- of 1 +- of `, older.out)
-	require.Contains(t, older.err, "Warning: host h1 needs an upgrade")
+	silent := run(t, "instance", "top")
+	require.Regexp(t, `one +- of 1 +- of `, silent.out)
+	require.Contains(t, silent.err, "Warning: host h1 does not answer")
 
 	c.core.HostCalls.Usage = func(_ context.Context, q *usage.Query) (*usage.Report, error) {
 		sample := &usage.Sample{Use: usage.Point{0.5, 1 << 20, 1, 2, 3, 4, 5, 6}, CPUs: 8}

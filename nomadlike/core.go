@@ -73,7 +73,7 @@ type Core interface {
 	// ConfirmStop has the host of an instance on its stop list confirm that it follows the list. It returns the
 	// ModifyIndex of the instance's claim, or 0 without one.
 	ConfirmStop(ctx context.Context, ins *instances.Instance) (uint64, error)
-	// HostUsage returns what a host has measured. It is KindNotSupported for an agent that is too old.
+	// HostUsage returns what a host has measured.
 	HostUsage(ctx context.Context, q *usage.Query) (*usage.Report, error)
 	// HostProfile returns a profile of the agent that runs a host.
 	HostProfile(ctx context.Context, host structs.HostID, req *profile.Request) (*profile.Profile, error)

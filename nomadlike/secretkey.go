@@ -9,9 +9,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// SecretKey encrypts the passwords that operations carry from the API to a host, in clusters that have
-// no root key because they are not upgraded to fsm.FormatTrust. It is the configured gossip key. An
-// empty key works too, but anybody can then decrypt.
+// SecretKey encrypts short secrets. Hosts decrypt the passwords in operations that were stored before
+// fsm.FormatTrust with it, using the configured gossip key. An empty key works too, but anybody can then
+// decrypt.
 type SecretKey []byte
 
 // Seal encrypts a secret for one operation. It returns nil for "". It must not be called by the

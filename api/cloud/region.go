@@ -23,7 +23,7 @@ func (c *Connection) In(region string) *Connection {
 func (c *Connection) CatalogRegion() string { return c.endpoint.Region }
 
 // chooseRegion sets the region of the catalog's endpoints, and returns the one to name in requests to /v1. That is
-// "" outside a federation, because older servers refuse the parameter.
+// "" outside a federation, where the catalog of an external Keystone may have another name for the region.
 func (c *Connection) chooseRegion(named, authURL string, serverIsNamed bool) string {
 	token := c.Token()
 	if named != "" {

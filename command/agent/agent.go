@@ -400,7 +400,7 @@ func (a *agent) newServer() error {
 	if a.server, err = cluster.NewServer(cfg, a.rpc, a.pool); err != nil {
 		return err
 	}
-	a.images = unpack.WithImports(a.images, a.server.Stale)
+	a.images = unpack.WithImports(a.images)
 	a.newFederation()
 	if err := a.openObjects(cfg.DataDir); err != nil {
 		return err

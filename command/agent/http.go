@@ -190,7 +190,7 @@ func (a *agent) handler(auth httpapi.Authenticator, identities *apis.Identity) (
 		scrape = native.WithHostMetrics(a.server, metrics.Handler(registry))
 	}
 	co := computeOptions(&a.config.Server)
-	co.SecretKey, co.Tokens, co.PasswordWait = a.config.Gossip.Key, auth, 30*time.Second
+	co.Tokens, co.PasswordWait = auth, 30*time.Second
 	images := image.New(a.server, a.images)
 	co.Images = compute.ClusterImages(images)
 	if a.glance != nil {

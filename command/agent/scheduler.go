@@ -3,103 +3,50 @@ package agent
 import (
 	"cmp"
 	"context"
-	"maps"
-	"reflect"
-	"slices"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
+	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 )
 
 // applyScheduler writes this server's scheduler settings to the replicated settings, as soon as
 // there is a leader. Settings that are not configured keep their replicated values.
-// Those that older servers would not understand wait for the end of an upgrade.
 func (a *agent) applyScheduler(ctx context.Context, s config.Scheduler) {
 	call := a.schedulerCalls.Add(1)
-	tick := time.NewTicker(5 * time.Second)
-	defer tick.Stop()
-	format := func() fsm.Format { return settings.GetClusterSettings(a.server.Stale()).Format }
-	for tried, result := format(), a.proposeScheduler(ctx, s); result != schedulerDone; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+	for !a.proposeScheduler(ctx, s) && wait.Sleep(ctx, 5*time.Second) {
+		if a.schedulerCalls.Load() != call { // a reload has replaced s
 			return
-		}
-		switch {
-		case a.schedulerCalls.Load() != call: // a reload has replaced s
-			return
-		case result == schedulerFailed:
-			tried, result = format(), a.proposeScheduler(ctx, s)
-		case format() > tried:
-			// Others may have changed the settings that all formats have.
-			s.MetricWeights, s.MetricsRequired, s.MetricMissing, s.OnPartition = nil, nil, nil, ""
-			s.CPURatio, s.MemoryRatio, s.DiskRatio = nil, nil, nil
-			tried, result = format(), a.proposeScheduler(ctx, s)
 		}
 	}
 }
 
-// schedulerResult is how far proposeScheduler got.
-type schedulerResult int
-
-const (
-	schedulerDone schedulerResult = iota
-	schedulerFailed
-	schedulerPartial // some settings wait for a newer log format
-)
-
-// knownIn returns s without the settings that came after a log format, and whether it had none.
-func knownIn(f fsm.Format, s config.Scheduler) (rest config.Scheduler, same bool) {
-	rest = s
-	rest.Filters = slices.DeleteFunc(slices.Clone(s.Filters), func(name string) bool {
-		return scheduler.FormatOf(name) > f
-	})
-	rest.Weights = maps.Clone(s.Weights)
-	maps.DeleteFunc(rest.Weights, func(name string, _ float64) bool { return scheduler.FormatOf(name) > f })
-	if f < fsm.FormatGuests {
-		rest.PCIAliases = nil
-	}
-	if f < fsm.FormatJobs {
-		rest.CustomFilters, rest.IsolatedHosts, rest.IsolatedImages, rest.RestrictIsolated = nil, nil, nil, nil
-		rest.ImagePropertyWeights, rest.HostSubsetSize, rest.MaxAttempts = nil, 0, 0
-	}
-	if f < fsm.FormatOwners {
-		rest.RestartAfterFence = nil
-	}
-	return rest, reflect.DeepEqual(rest, s)
-}
-
-// proposeScheduler proposes the settings that all servers understand.
-func (a *agent) proposeScheduler(ctx context.Context, s config.Scheduler) (result schedulerResult) {
+// proposeScheduler proposes the settings. It returns false if another attempt is needed.
+func (a *agent) proposeScheduler(ctx context.Context, s config.Scheduler) (done bool) {
 	r, err := a.server.Read(ctx)
 	for err != nil {
 		if ctx.Err() != nil {
-			return schedulerDone
+			return true
 		}
 		r, err = a.server.Read(ctx) // each waits for a leader
-	}
-	if rest, same := knownIn(settings.GetClusterSettings(r).Format, s); !same {
-		s, result = rest, schedulerPartial
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	next := overlaySettings(*settings.GetClusterSettings(r), s)
 	if equalSettings(*settings.GetClusterSettings(r), next) {
-		return result
+		return true
 	}
 	if err := scheduler.Validate(&next); err != nil {
 		a.logger.Error("cannot apply scheduler settings", "error", err)
-		return result
+		return true
 	}
 	if _, err := settings.ClusterSettingsSet.Propose(ctx, a.server, &settings.ClusterSettingsRequest{
 		Settings: next}); err != nil {
 		a.logger.Warn("cannot apply scheduler settings, retrying", "error", err)
-		return schedulerFailed
+		return false
 	}
-	return result
+	return true
 }
 
 // CheckScheduler returns an error for settings that a server would not apply, such as unknown filters.

@@ -6,28 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
-
-// Older servers cannot schedule with filters and weighers that they do not know.
-func TestSettingsWaitForTheirFormat(t *testing.T) {
-	t.Parallel()
-	s := config.Scheduler{Filters: []string{"NUMATopologyFilter", "RamFilter", "ComputeFilter"}, MaxAttempts: 5,
-		Weights: map[string]float64{"RAMWeigher": 2, "PCIWeigher": 0}, IsolatedHosts: []string{"a"}}
-	for format, filters := range map[fsm.Format][]string{fsm.FormatTrust: {"ComputeFilter"},
-		fsm.FormatChecks: {"NUMATopologyFilter", "ComputeFilter"}} {
-		rest, same := knownIn(format, s)
-		require.False(t, same)
-		require.Equal(t, config.Scheduler{Filters: filters, Weights: map[string]float64{"RAMWeigher": 2}}, rest)
-		_, same = knownIn(format, rest)
-		require.True(t, same)
-	}
-	_, same := knownIn(fsm.FormatJobs, s)
-	require.True(t, same)
-	require.Len(t, s.Filters, 3)
-}
 
 func TestSchedulerSettingsReachTheCluster(t *testing.T) {
 	t.Parallel()

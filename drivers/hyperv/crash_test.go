@@ -111,6 +111,7 @@ func TestCrashes(t *testing.T) {
 func (l *lab) liveWithCrashes(n int) (died bool) {
 	t, ctx, spec, dir := l.t, l.t.Context(), l.spec(), l.t.TempDir()
 	spec.SwapMiB, spec.EphemeralGiB, spec.Interfaces = 8, 1, []driver.Interface{newInterface(t)}
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	spec.Volumes = []driver.Volume{l.storage.lun("first", 1)}
 	step := func(name string, power driver.PowerState, method func(*Driver) error) {
 		t.Helper()

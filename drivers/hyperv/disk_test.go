@@ -176,6 +176,7 @@ func TestRebuildErasesLocalDisks(t *testing.T) {
 	l := newLab(t, simulator.Config{}).start()
 	spec := l.spec()
 	spec.EphemeralGiB, spec.SwapMiB, spec.MachineType = 1, 8, "hyperv-gen2"
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	old := l.guest(l.create(spec))
 	require.Equal(t, 2, old.record.Hardware.Generation, "an unshelved disk needs its firmware")
 	spec.InstanceRef = *next(spec)

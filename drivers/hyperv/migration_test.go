@@ -23,6 +23,7 @@ func newMove(t *testing.T, from, to simulator.Config) *move {
 	m.to, m.spec = m.from.storage.newHost(t, to).start(), m.from.spec()
 	m.spec.Volumes = []driver.Volume{m.from.storage.lun("a", 1), m.from.storage.smb(t)}
 	m.spec.Interfaces, m.spec.EphemeralGiB = []driver.Interface{newInterface(t)}, 1
+	m.spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	m.from.create(m.spec)
 	m.spec.Generation++
 	m.req = &driver.MigrateRequest{InstanceRef: *next(m.spec), Spec: m.spec}

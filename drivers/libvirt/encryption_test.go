@@ -30,6 +30,7 @@ func (b *testBed) tpmHost(t *testing.T) *testHost {
 func encrypt(spec *driver.InstanceSpec) *driver.InstanceSpec {
 	spec.Key, spec.ExtraSpecs = []byte(uuid.NewString()), map[string]string{"hw:ephemeral_encryption": "true"}
 	spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = 1, 1, 4
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	return spec
 }
 
@@ -37,6 +38,7 @@ func encrypt(spec *driver.InstanceSpec) *driver.InstanceSpec {
 func encryptRoot(spec *driver.InstanceSpec) *driver.InstanceSpec {
 	encrypt(spec)
 	spec.EphemeralGiB, spec.SwapMiB = 0, 0
+	spec.EphemeralDisks = nil
 	return spec
 }
 
@@ -276,6 +278,7 @@ func TestEncryptionIsNeverDropped(t *testing.T) {
 	m := &move{t: t, from: pair[0].host(t, shared), to: pair[1].host(t, shared), spec: encrypt(pair[0].blankSpec(t))}
 	spec, dir := m.spec, t.TempDir()
 	spec.PowerOn, spec.EphemeralGiB, spec.SwapMiB = false, 0, 0
+	spec.EphemeralDisks = nil
 	keyless := *spec
 	keyless.Key = nil
 	_, err := m.from.Create(ctx, &keyless)
@@ -340,6 +343,7 @@ func TestRepeatedRebuildAndRescueBringTheKey(t *testing.T) {
 	h, ctx := realBed(t).host(t, nil), t.Context()
 	spec := encrypt(h.bed.blankSpec(t))
 	spec.PowerOn, spec.EphemeralGiB, spec.SwapMiB = false, 0, 0
+	spec.EphemeralDisks = nil
 	h.create(spec) // as the first attempt of a rebuild leaves the guest
 	must(t, h.host.setSecrets(ctx, spec.InstanceID, ""))
 	spec.PowerOn = true

@@ -379,6 +379,7 @@ func TestConfigDriveNetworkAndExtraDisks(t *testing.T) {
 	d := b.driver(t)
 	spec := b.spec(t, "from-smbios")
 	spec.EphemeralGiB, spec.SwapMiB, spec.VCPUs = 1, 16, 2
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	spec.ConfigDrivePath = configDrive(t, b, spec.InstanceID)
 	spec.Interfaces = []driver.Interface{
 		{ID: "port", MAC: "fa:16:3e:00:00:01", Tap: &driver.TapInterface{Device: makeTap(t, "")}, MTU: 1400}}
@@ -520,10 +521,10 @@ func TestRefusals(t *testing.T) {
 			"another file"},
 		"wrong format":  {func(s *driver.InstanceSpec) { s.Image.Format = "qcow2" }, "is no qcow2 image"},
 		"missing image": {func(s *driver.InstanceSpec) { s.Image.Path = "/nowhere" }, "cannot be read"},
-		"bus": {func(s *driver.InstanceSpec) { s.Image.Properties = map[string]string{"hw_disk_bus": "xen"} },
+		"bus": {func(s *driver.InstanceSpec) { s.ImageProperties = map[string]string{"hw_disk_bus": "xen"} },
 			"hw_disk_bus"},
 		"firmware": {func(s *driver.InstanceSpec) {
-			s.Image.Properties = map[string]string{"hw_firmware_type": "coreboot"}
+			s.ImageProperties = map[string]string{"hw_firmware_type": "coreboot"}
 		}, "bios"},
 		"drive": {func(s *driver.InstanceSpec) { s.ConfigDrivePath = "/nowhere" }, "config drive"},
 	} {

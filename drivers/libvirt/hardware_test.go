@@ -268,7 +268,7 @@ func TestHardwareUEFI(t *testing.T) {
 	w.needFirmware(t)
 	d, spec := w.bed.driver(t), w.bed.spec(t, "uefi")
 	spec.MemoryMiB = 256
-	spec.Image.Properties = map[string]string{"hw_firmware_type": "uefi", "hw_tpm_version": "2.0"}
+	spec.ImageProperties = map[string]string{"hw_firmware_type": "uefi", "hw_tpm_version": "2.0"}
 	t.Cleanup(func() {
 		require.NoError(t, d.Destroy(context.Background(),
 			&driver.DestroyRequest{InstanceRef: operation(spec, "end"), DestroyDisks: true}))

@@ -121,6 +121,7 @@ const (
 func (h *testHost) marked() *driver.InstanceSpec {
 	spec := h.bed.blankSpec(h.t)
 	spec.PowerOn, spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = false, 1, 1, 1
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	_, err := disktool.Run(h.t.Context(), "qemu-io", "-f", "raw", "-c", writeImageMark, spec.Image.Path)
 	must(h.t, err)
 	h.create(spec)
@@ -183,6 +184,7 @@ func TestColdMoveKeepsAndGrowsDisks(t *testing.T) {
 		to.configure(map[string]any{"machine_type": "pc-i440fx-6.2"})
 		larger := next(spec)
 		larger.RootGiB, larger.EphemeralGiB, larger.SwapMiB = 2, 3, 4
+		larger.EphemeralDisks = []driver.EphemeralDisk{{GiB: 3}}
 		must(t, to.ImportDisks(t.Context(), &driver.MigrateRequest{InstanceRef: larger.InstanceRef, Spec: larger,
 			DiskDir: dir}))
 		to.requireMarks(spec)
@@ -210,6 +212,7 @@ func TestRevertedResizeRestoresTheDisks(t *testing.T) {
 	spec := h.marked()
 	larger, old := next(spec), next(spec)
 	larger.RootGiB, larger.EphemeralGiB, larger.SwapMiB, old.OperationID = 2, 2, 0, larger.OperationID
+	larger.EphemeralDisks = []driver.EphemeralDisk{{GiB: 2}}
 	variables := h.guest(spec).folder.file(domain.NVRAM)
 	must(t, os.WriteFile(variables, []byte("old"), 0o600))
 	must(t, h.Resize(t.Context(), larger))

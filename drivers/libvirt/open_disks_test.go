@@ -50,7 +50,9 @@ func TestOpenDisksAreOfOneMoment(t *testing.T) {
 	h := b.host(t, nil)
 	volume, spec := b.blankVolume(t, "vdc"), b.spec(t, "backup")
 	spec.EphemeralGiB, spec.Volumes = 1, []driver.Volume{volume.Volume}
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	spec.Image.Properties = map[string]string{"hw_qemu_guest_agent": "yes"}
+	spec.ImageProperties = spec.Image.Properties
 	h.create(spec)
 	l := logIn(t, h.Driver, spec.InstanceID)
 	defer l.close()
@@ -108,6 +110,7 @@ func TestGuestSurvivesTheReaderOfItsDisks(t *testing.T) {
 	h := b.host(t, nil)
 	volume, spec := b.blankVolume(t, "vdc"), b.spec(t, "reader")
 	spec.EphemeralGiB, spec.Volumes = 1, []driver.Volume{volume.Volume}
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	started := h.create(spec).StartedAt
 	l := logIn(t, h.Driver, spec.InstanceID)
 	defer l.close()
@@ -218,6 +221,7 @@ func TestOpenEncryptedDisks(t *testing.T) {
 	volume, spec := b.encryptedVolume(t, "vdb"), encrypt(b.blankSpec(t))
 	spec.PowerOn, spec.Volumes = false, []driver.Volume{volume.Volume}
 	spec.EphemeralGiB, spec.SwapMiB = 0, 0
+	spec.EphemeralDisks = nil
 	h.create(spec)
 	marker, names := []byte(fmt.Sprintf("%-512s", guestMarker)), []string{driver.RootDisk, volume.ID}
 	h.open(&driver.OpenDisksRequest{Spec: next(spec), Names: names, Write: true},
@@ -247,7 +251,7 @@ func TestFirmwareGoesToANewGuest(t *testing.T) {
 		spec := h.bed.blankSpec(t)
 		spec.PowerOn, spec.Key = on, []byte("key")
 		spec.ExtraSpecs = map[string]string{"hw:tpm_version": "2.0"}
-		spec.Image.Properties = map[string]string{"hw_firmware_type": "uefi"}
+		spec.ImageProperties = map[string]string{"hw_firmware_type": "uefi"}
 		h.create(spec)
 		return spec
 	}

@@ -71,6 +71,7 @@ func TestGuestInCeph(t *testing.T) {
 	first, second := c.first, c.second
 	spec := first.bed.spec(t, "pooled")
 	spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = 1, 1, 4
+	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	id := spec.InstanceID
 	spec.HostID = "first"
 	first.create(spec)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -32,9 +31,6 @@ func (s *Server) setFormat(f fsm.Format) {
 	}
 	s.usedFormat.Store(uint32(f))
 }
-
-// mayDump is consensus.Config.MayDump.
-func mayDump(r state.Reader) bool { return settings.Reached(r, fsm.FormatDumps) }
 
 // fit is fsm.Fit with the cluster's format. A server must call it before it forwards a command,
 // because an older leader would commit fields that it does not know.
@@ -131,13 +127,4 @@ func (s *Server) raiseFormat(ctx context.Context, all []nomadlike.PeerStatus) er
 		_, err := settings.FormatRaise.Propose(ctx, s.node, &settings.FormatRaiseRequest{Format: common})
 		return err
 	})
-}
-
-// formatRecorded reports whether a host's record has what its client can do. A client that was
-// upgraded before the servers must register again, because the old format has dropped its new fields.
-func formatRecorded(r state.Reader, h *instances.Host, b instances.HostBeat) bool {
-	if b.ChecksDropped && settings.Reached(r, fsm.FormatChecks) {
-		return false
-	}
-	return h.Format >= b.Format || !settings.Reached(r, fsm.FormatGuests)
 }

@@ -130,7 +130,8 @@ func TestFollowerOfAnOlderClusterRefusesRequests(t *testing.T) {
 	testtool.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 3, options{memory: true})
-	l, f, ctx := c.leader(), c.follower(), testContext(t)
+	l, f := c.leader(), c.follower()
+	ctx := testContext(t)
 	makeOld(t, l)
 	l.setEstablished(&leadership{ctx, l.node.Term(), time.Now()})
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -23,7 +22,7 @@ func (s *Server) gatewaysCommitted(_ uint64, changes []state.Change) {
 		case *networks.Agent, *networks.Router:
 		case *instances.Host:
 			if before, known := c.Before.(*instances.Host); known && before.Status == after.Status &&
-				before.Format == after.Format && slices.Equal(before.FailedChecks, after.FailedChecks) {
+				slices.Equal(before.FailedChecks, after.FailedChecks) {
 				continue
 			}
 		default:
@@ -64,7 +63,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		load[v.GatewayHostID]++
 		h, needed := instances.GetHost(r, v.GatewayHostID), routerNetworks(r, v)
 		if h == nil || h.Status == instances.HostDown || !networks.GetAgent(r, h.ID).CanRoute(needed) ||
-			!suits(r, h, v, needed) {
+			h.BlockingNetworks(needed) != nil {
 			misplaced = append(misplaced, v)
 		}
 	}
@@ -78,7 +77,7 @@ func gatewayMoves(r state.Reader) (moves []networks.RouterGatewayHostRequest) {
 		best, needed := structs.HostID(""), routerNetworks(r, v)
 		for _, a := range candidates() {
 			if a.CanRoute(needed) && (best == "" || load[a.HostID] < load[best]) &&
-				suits(r, instances.GetHost(r, a.HostID), v, needed) {
+				instances.GetHost(r, a.HostID).BlockingNetworks(needed) == nil {
 				best = a.HostID
 			}
 		}
@@ -99,11 +98,4 @@ func routerNetworks(r state.Reader, v *networks.Router) []*networks.Network {
 		all = append(all, networks.GetNetwork(r, p.NetworkID))
 	}
 	return all
-}
-
-// suits reports whether no failed check keeps a host from the networks of a router, and its agent is new
-// enough for what the router uses.
-func suits(r state.Reader, h *instances.Host, v *networks.Router, all []*networks.Network) bool {
-	return h.BlockingNetworks(all) == nil && (len(v.Egress) == 0 || h.Format >= fsm.FormatAWS) &&
-		(h.Format >= fsm.FormatNetworks || !v.NeedsNewGateway(r))
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks/networkstest"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -63,30 +62,4 @@ func TestHostWithOnlySwitchesIsNoGateway(t *testing.T) {
 	require.True(t, a.CanRoute(external))
 	a.Missing = map[networks.NetworkType]string{networks.TypeLocal: "no", networks.TypeVXLAN: "no"}
 	require.False(t, a.CanRoute(external))
-}
-
-func TestRestrictedRouterLeavesAnOlderHost(t *testing.T) {
-	t.Parallel()
-	m := fsmtest.New()
-	_, err := networkstest.New(m, 1, "outside")
-	require.NoError(t, err)
-	add := func(id structs.HostID, format fsm.Format) {
-		m.Write(func(tx *state.Txn) {
-			instances.PutHost(tx, &instances.Host{ID: id, Name: string(id), Status: instances.HostUp, Format: format})
-			networks.PutAgent(tx, &networks.Agent{HostID: id, Tunnel: netip.MustParseAddr("192.0.2.1"),
-				Physical: []string{"outside"}})
-		})
-	}
-	add("old", fsm.FormatAWS-1)
-	first := gatewayMoves(m.Store.Snapshot())
-	for _, move := range first {
-		require.NoError(t, fsmtest.Propose(m, networks.RouterGatewayHost, &move))
-	}
-	add("new", fsm.FormatAWS)
-	m.Write(func(tx *state.Txn) {
-		require.NoError(t, networks.SetRouting(tx, networks.GetRouter(tx, first[0].ID),
-			[]networks.Egress{{Mode: networks.EgressNone}}, nil, 1))
-	})
-	require.Equal(t, []networks.RouterGatewayHostRequest{{ID: first[0].ID, HostID: "new", Generation: 1}},
-		gatewayMoves(m.Store.Snapshot()))
 }

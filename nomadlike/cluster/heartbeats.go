@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -83,9 +82,8 @@ func (l *leases) lengthen(h *instances.Host, base time.Duration) (ttl time.Durat
 func (s *Server) stretchBeat(b instances.HostBeat, resp *instances.HostHeartbeatResponse) {
 	// The state is read after the renewal. From then on the host cannot go down, which alone lowers
 	// LongestLease.
-	r := s.store.Snapshot()
-	h := instances.GetHost(r, b.HostID)
-	if h == nil || h.Epoch != b.Epoch || !settings.Reached(r, fsm.FormatTrust) {
+	h := instances.GetHost(s.store.Snapshot(), b.HostID)
+	if h == nil || h.Epoch != b.Epoch {
 		return
 	}
 	ttl, register := s.leases.lengthen(h, s.cfg.LeaseTTL)

@@ -12,7 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/lease"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -131,8 +130,6 @@ func TestStretchedLeaseOutlastsItsLeader(t *testing.T) {
 	const base = time.Minute // 18 hosts at one heartbeat a second
 	c := newClusterWith(t, 3, options{memory: true, ttl: base, beats: 1})
 	old := c.leader()
-	require.Eventually(t, func() bool { return settings.Reached(old.Stale(), fsm.FormatTrust) }, testwait.Timeout,
-		10*time.Millisecond)
 	x := (&compute{t: t, c: c, id: "h", session: "a"}).register()
 	beat := func(metrics *instances.HostMetrics) *instances.HostHeartbeatResponse {
 		r, err := callAny[instances.HostHeartbeatResponse](x, "Host.Heartbeat", &instances.HostHeartbeatRequest{

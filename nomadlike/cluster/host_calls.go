@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster/fence"
@@ -67,11 +66,7 @@ const usageTimeout = 3 * time.Second
 
 // HostUsage asks the host's client.
 func (s *Server) HostUsage(ctx context.Context, q *usage.Query) (*usage.Report, error) {
-	report, err := callHost[usage.Report](ctx, s, q.HostID, usageTimeout, "Client.Usage", q)
-	if structs.IsKind(err, structs.KindNotFound) && strings.Contains(err.Error(), "unknown RPC method") {
-		return nil, structs.Errorf(structs.KindNotSupported, "the host's agent is too old to measure usage")
-	}
-	return report, err
+	return callHost[usage.Report](ctx, s, q.HostID, usageTimeout, "Client.Usage", q)
 }
 
 // HostProfile asks the host's client.

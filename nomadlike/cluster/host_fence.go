@@ -12,9 +12,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -27,21 +25,17 @@ func withMargin(lease time.Duration) time.Duration { return lease + lease/3 }
 
 // leaseRecorded reports whether the next leader would wait for a lease as long as this server's. If
 // not, the host must register to record it.
-func (s *Server) leaseRecorded(r state.Reader, h *instances.Host) bool {
-	return h.LongestLease >= s.cfg.LeaseTTL || !settings.Reached(r, fsm.FormatTrust)
+func (s *Server) leaseRecorded(h *instances.Host) bool {
+	return h.LongestLease >= s.cfg.LeaseTTL
 }
 
-// stopList returns the guests that a host must stop when its lease ends. It returns nil while the
-// cluster has older servers, which would never take a finished build off the list.
+// stopList returns the guests that a host must stop when its lease ends.
 func stopList(r state.Reader, host structs.HostID, epoch uint64) *instances.StopList {
 	return stopListWith(r, host, epoch, slices.Collect(instances.OperationsOnHost(r, host)))
 }
 
 // stopListWith is stopList for a caller that has read the host's open operations.
 func stopListWith(r state.Reader, host structs.HostID, epoch uint64, open []*instances.Operation) *instances.StopList {
-	if !settings.Reached(r, fsm.FormatTrust) {
-		return nil
-	}
 	var ids []structs.InstanceID
 	for c := range instances.StopClaims(r, host) {
 		ids = append(ids, c.InstanceID)
@@ -58,7 +52,7 @@ func stopListWith(r state.Reader, host structs.HostID, epoch uint64, open []*ins
 // supersedes reports whether a stream that last sent the list sent must send l. A host that has
 // registered in between has received another list, too.
 func supersedes(l, sent *instances.StopList, h *instances.Host) bool {
-	return l != nil && (sent == nil || h.ModifyIndex > sent.Index || !slices.Equal(l.Instances, sent.Instances))
+	return sent == nil || h.ModifyIndex > sent.Index || !slices.Equal(l.Instances, sent.Instances)
 }
 
 // ConfirmStop has the host of an instance confirm that it would stop the guest at the end of its lease. It returns the
@@ -109,11 +103,7 @@ type lostHosts struct {
 }
 
 func (l *lostHosts) run(ctx context.Context) error {
-	r := l.s.store.Snapshot()
-	if !settings.Reached(r, fsm.FormatTrust) {
-		return nil
-	}
-	due := l.due(slices.Collect(instances.Hosts(r)), time.Now())
+	due := l.due(slices.Collect(instances.Hosts(l.s.store.Snapshot())), time.Now())
 	errs := make([]error, len(due))
 	var wg sync.WaitGroup
 	for i, h := range due {

@@ -9,9 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -38,15 +36,4 @@ func TestPeersFollowTheHostByName(t *testing.T) {
 		require.Equal(t, step[1], peers("d"))
 	}
 	require.Empty(t, peers(""))
-}
-
-func TestDroppedChecksAreAskedForOnceTheFormatHasThem(t *testing.T) {
-	t.Parallel()
-	for format, recorded := range map[fsm.Format]bool{fsm.FormatDumps: true, fsm.FormatChecks: false} {
-		tx, h := state.NewStore().Begin(1), &instances.Host{Format: fsm.FormatCurrent}
-		settings.PutClusterSettings(tx, &settings.ClusterSettings{Format: format})
-		require.Equal(t, recorded, formatRecorded(tx, h, instances.HostBeat{Format: h.Format, ChecksDropped: true}))
-		require.True(t, formatRecorded(tx, h, instances.HostBeat{Format: h.Format}))
-		tx.Abort()
-	}
 }

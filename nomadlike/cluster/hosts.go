@@ -16,7 +16,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
@@ -330,7 +329,7 @@ func (s *Server) hostHeartbeat(ctx context.Context,
 	for _, b := range req.Beats {
 		h := instances.GetHost(r, b.HostID)
 		if h == nil || h.Status == instances.HostDown || h.Format < fsm.FormatPrevious ||
-			!s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(r, h) || !formatRecorded(r, h, b) {
+			!s.leases.renew(b.HostID, b.Epoch) || !s.leaseRecorded(h) {
 			resp.Register = append(resp.Register, b.HostID)
 			continue
 		}
@@ -623,7 +622,7 @@ func orphanReport(r state.Reader, req *instances.HostReconcileRequest) *instance
 		}
 	}
 	changed = changed || len(report.Guests) != len(recorded)
-	if !changed || !settings.Reached(r, fsm.FormatTrust) {
+	if !changed {
 		return nil
 	}
 	report.Guests = slices.Concat(report.Guests, kept, successors)

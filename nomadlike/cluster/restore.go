@@ -25,9 +25,6 @@ type restoreResult struct {
 // Restore replaces the cluster's state with a saved one. It sends the snapshot to the
 // leader, and waits while there is none.
 func (s *Server) Restore(ctx context.Context, snapshot []byte) (uint64, error) {
-	if _, err := s.fit(ctx, restore.Commit.Type, nil); err != nil { // an older leader could not explain it
-		return 0, err
-	}
 	waiting, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
@@ -142,10 +139,8 @@ func (s *Server) abortRestores(ctx context.Context) (func(), error) {
 
 // finishRecovery completes `operator raft recover`, before any duty acts on the recovered state.
 func (s *Server) finishRecovery(ctx context.Context) (func(), error) {
-	return nil, s.node.FinishRecovery(func() (err error) {
-		if s.format() >= fsm.FormatTrust {
-			_, err = restore.Recovered.Propose(ctx, s.node, &fsm.None{})
-		}
+	return nil, s.node.FinishRecovery(func() error {
+		_, err := restore.Recovered.Propose(ctx, s.node, &fsm.None{})
 		return err
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -18,9 +17,6 @@ func (s *Server) RootKey() rootkey.Key { return s.node.Keys().Root() }
 
 // ensureRootKey brings the newest root key to all servers, and creates the first one.
 func (s *Server) ensureRootKey(ctx context.Context, all []nomadlike.PeerStatus) error {
-	if s.format() < fsm.FormatTrust {
-		return nil
-	}
 	if err := s.exchangeRootKeys(ctx, all); err != nil || s.node.Keys().Root().Serial > 0 {
 		return err
 	}
@@ -32,9 +28,6 @@ func (s *Server) ensureRootKey(ctx context.Context, all []nomadlike.PeerStatus) 
 func (s *Server) RotateRootKey(ctx context.Context) ([]nomadlike.PeerStatus, error) {
 	if _, err := s.Read(ctx); err != nil {
 		return nil, err
-	}
-	if s.format() < fsm.FormatTrust {
-		return nil, structs.Errorf(structs.KindNotSupported, "the cluster has no root key yet: upgrade every server")
 	}
 	all := s.Survey(ctx)
 	err := s.exchangeRootKeys(ctx, all) // the new key must supersede all of theirs

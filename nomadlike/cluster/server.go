@@ -230,7 +230,7 @@ func NewServer(cfg Config, r *rpc.Server, pool *rpc.Pool) (*Server, error) {
 	}
 	s.node, err = consensus.New(consensus.Config{ID: cfg.ID, DataDir: cfg.DataDir, Layer: r.RaftLayer(pool, addr),
 		Store: s.store, RootKeyFile: cfg.RootKeyFile, VerifyLeader: s.verifyLeader,
-		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored, OnCheckpoint: s.checks.add, MayDump: mayDump})
+		Logger: cfg.Logger, Tuning: cfg.Raft, OnRestore: s.restored, OnCheckpoint: s.checks.add})
 	if err != nil {
 		return nil, err
 	}

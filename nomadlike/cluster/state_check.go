@@ -66,7 +66,7 @@ func (c *stateChecks) add(r state.Reader) {
 func (s *Server) startStateChecks(ctx context.Context) (func(), error) {
 	var turns checkTurns
 	return periodic(stateCheckInterval, nil, func(ctx context.Context) (err error) {
-		if turns.due(s.node.StateBytes()) && s.format() >= fsm.FormatTrust && len(s.AllPeers()) > 1 {
+		if turns.due(s.node.StateBytes()) && len(s.AllPeers()) > 1 {
 			_, err = settings.StateCheck.Propose(ctx, asLeader{s}, &fsm.None{})
 		}
 		return err

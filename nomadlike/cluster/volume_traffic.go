@@ -8,9 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
 
 // maxMeasuredHosts is the number of hosts that the leader asks for their traffic at a time.
@@ -20,9 +18,6 @@ const maxMeasuredHosts = 16
 // keep the others from being asked.
 func (s *Server) measureVolumes(ctx context.Context) error {
 	r := s.store.Snapshot()
-	if !settings.Reached(r, fsm.FormatRemaining) {
-		return nil
-	}
 	var hosts errgroup.Group
 	hosts.SetLimit(maxMeasuredHosts)
 	for h := range instances.Hosts(r) {

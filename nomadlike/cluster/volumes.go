@@ -9,9 +9,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -248,15 +246,12 @@ func (s *Server) repairVolumes(ctx context.Context) error {
 }
 
 // followGuests brings the data of volumes to the hosts of their guests. A disabled host may be about to lose its
-// guests, and an older one would need each layer converted.
+// guests.
 func (s *Server) followGuests(ctx context.Context) error {
 	r := s.store.Snapshot()
-	if !settings.Reached(r, fsm.FormatLocality) {
-		return nil
-	}
 	plan := volumes.PlanFollows(r, now(), repairBatch, func(id structs.HostID) bool {
 		h := instances.GetHost(r, id)
-		return h == nil || h.Disabled || h.Format < fsm.FormatLocality
+		return h == nil || h.Disabled
 	})
 	if len(plan.Begin)+len(plan.End) == 0 {
 		return nil

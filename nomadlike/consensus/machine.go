@@ -18,7 +18,6 @@ type machine struct {
 	logger       hclog.Logger
 	onRestore    func(uint64)
 	onCheckpoint func(state.Reader)
-	mayDump      func(state.Reader) bool
 	skip         skipList
 	growth       growthMeter
 	// pace, if set, wraps the writer of a snapshot.
@@ -27,7 +26,7 @@ type machine struct {
 
 func newMachine(cfg Config) *machine {
 	return &machine{store: cfg.Store, logger: cfg.Logger, onRestore: cfg.OnRestore, onCheckpoint: cfg.OnCheckpoint,
-		mayDump: cfg.MayDump, skip: cfg.SkipEntries}
+		skip: cfg.SkipEntries}
 }
 
 // commandsPerTxn is the number of commands after which a transaction takes no further entry. A
@@ -116,7 +115,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if s.m.pace != nil {
 		w = s.m.pace(w)
 	}
-	if err := s.write(w); err != nil {
+	if err := state.Dump(s.r, w, thisProgram); err != nil {
 		_ = sink.Cancel()
 		return fmt.Errorf("consensus: snapshot: %w", err)
 	}
@@ -125,13 +124,6 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	s.m.growth.covered(s.growth, counted.bytes)
 	return nil
-}
-
-func (s snapshot) write(w io.Writer) error {
-	if s.m.mayDump != nil && s.m.mayDump(s.r) {
-		return state.Dump(s.r, w, thisProgram)
-	}
-	return s.r.Persist(w)
 }
 
 func (snapshot) Release() {}

@@ -39,8 +39,6 @@ type Config struct {
 	OnRestore func(index uint64)
 	// OnCheckpoint, if set, gets the state at each fsm.Checkpoint. It must not block.
 	OnCheckpoint func(state.Reader)
-	// MayDump, if set, reports whether every server can read a snapshot of this state from state.Dump.
-	MayDump func(state.Reader) bool
 	Tuning
 }
 

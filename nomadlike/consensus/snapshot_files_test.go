@@ -89,43 +89,40 @@ func TestRestartWithDamagedEncryptedSnapshots(t *testing.T) {
 	require.ErrorContains(t, err, "state.bin is damaged")
 }
 
-// A large state is dumped only when all servers can read that. A restart and a follower get the same
-// state from either form.
+// A large state is dumped. A restart and a follower get the same state from the dump.
 func TestSnapshotsOfALargeState(t *testing.T) {
 	t.Parallel()
-	for _, mayDump := range []bool{false, true} {
-		cfg := encrypted(t, t.TempDir())
-		cfg.TrailingLogs, cfg.MayDump = 1, func(state.Reader) bool { return mayDump }
-		cfg.Store.KeepDecoded(10)
-		tx := cfg.Store.Begin(0)
-		for i := range 1000 {
-			instances.PutEvaluation(tx, &instances.Evaluation{ID: structs.EvaluationID(fmt.Sprint(i))})
-		}
-		tx.Commit()
-		n := alone(t, cfg)
-		for i := range 5 {
-			_, err := flavor(t.Context(), n, fmt.Sprint(i))
-			require.NoError(t, err)
-		}
-		require.NoError(t, n.Snapshot())
-		want := bytesOf(t, cfg.Store)
-		require.Equal(t, mayDump, n.StateBytes() != int64(len(want)))
-
-		other := config("b", listen(t))
-		follower, err := New(other)
-		require.NoError(t, err)
-		require.NoError(t, n.AddServer("b", other.Layer.Addr().String()))
-		require.Eventually(t, func() bool { return follower.StateBytes() > 0 }, testwait.Timeout, time.Millisecond)
-		require.Equal(t, want, bytesOf(t, other.Store))
-		shut(t, follower)
-		shut(t, n)
-
-		cfg = encrypted(t, cfg.DataDir)
-		n, err = New(cfg)
-		require.NoError(t, err)
-		require.Equal(t, want, bytesOf(t, cfg.Store))
-		shut(t, n)
+	cfg := encrypted(t, t.TempDir())
+	cfg.TrailingLogs = 1
+	cfg.Store.KeepDecoded(10)
+	tx := cfg.Store.Begin(0)
+	for i := range 1000 {
+		instances.PutEvaluation(tx, &instances.Evaluation{ID: structs.EvaluationID(fmt.Sprint(i))})
 	}
+	tx.Commit()
+	n := alone(t, cfg)
+	for i := range 5 {
+		_, err := flavor(t.Context(), n, fmt.Sprint(i))
+		require.NoError(t, err)
+	}
+	require.NoError(t, n.Snapshot())
+	want := bytesOf(t, cfg.Store)
+	require.NotEqual(t, int64(len(want)), n.StateBytes())
+
+	other := config("b", listen(t))
+	follower, err := New(other)
+	require.NoError(t, err)
+	require.NoError(t, n.AddServer("b", other.Layer.Addr().String()))
+	require.Eventually(t, func() bool { return follower.StateBytes() > 0 }, testwait.Timeout, time.Millisecond)
+	require.Equal(t, want, bytesOf(t, other.Store))
+	shut(t, follower)
+	shut(t, n)
+
+	cfg = encrypted(t, cfg.DataDir)
+	n, err = New(cfg)
+	require.NoError(t, err)
+	require.Equal(t, want, bytesOf(t, cfg.Store))
+	shut(t, n)
 }
 
 func TestUnreadableStateIsNoDamage(t *testing.T) {

@@ -181,15 +181,10 @@ func (c *Core) ConsoleOutput(_ context.Context, ins *instances.Instance, lines i
 
 // AddHost registers a host with a large capacity.
 func (c *Core) AddHost(name string) *instances.Host {
-	return c.AddHostOfFormat(name, fsm.FormatCurrent)
-}
-
-// AddHostOfFormat is AddHost for a client that knows a log format.
-func (c *Core) AddHostOfFormat(name string, format fsm.Format) *instances.Host {
 	h, err := commands.HostRegister.Propose(context.Background(), c, &instances.HostRegisterRequest{
 		Now: structs.TimeOf(time.Now()), Host: instances.Host{
 			ID: structs.HostID(nomadlike.NewUUID()), Name: name, Zone: "nova", Session: "s", Driver: "fake",
-			DriverHealthy: true, HypervisorType: "fake", Format: format,
+			DriverHealthy: true, HypervisorType: "fake", Format: fsm.FormatCurrent,
 			HypervisorHostname: name, HypervisorVersion: 1000000, Architectures: []string{"x86_64"},
 			Total: instances.Resources{VCPUs: 1000, MemoryMiB: 8 << 20, DiskGiB: 100000}}})
 	if err != nil {

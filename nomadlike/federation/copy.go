@@ -140,7 +140,7 @@ func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, 
 	if wasCopy && regions.Followed(st) == "" { // only a new comparison finds what it has written since its promotion
 		return errRestart
 	}
-	rows, record, err := f.checkChange(ctx, l, st, m)
+	rows, err := f.checkChange(ctx, l, st, m)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,6 @@ func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, 
 		pause = min(pause, f.cfg.MaxAge/4)
 	}
 	if len(rows) == 0 && regions.GetHold(st) == nil && at.Sub(regions.CopiedAt(st)).Abs() < pause {
-		f.copied.Store(record)
 		return nil
 	}
 	all, change := parts(rows), nomadlike.NewHexID()
@@ -162,7 +161,6 @@ func (f *Federation) takeChange(ctx context.Context, l duty.Lead, s rpc.Stream, 
 			return err
 		}
 	}
-	f.copied.Store(record)
 	if regions.GetFederation(st).Version.Authority == f.cfg.Region {
 		f.logLost(st, "another region was promoted, its identities have replaced those of this one", source, rows)
 	} else if regions.GetHold(st) != nil {

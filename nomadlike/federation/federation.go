@@ -57,9 +57,6 @@ type Federation struct {
 	claims   map[string]*status // by region, the answers of the last survey
 
 	offered atomic.Bool // this process has committed a regions.Offer
-	// copied is the source's record in the last change that this process took, with the restores that an older log
-	// format drops.
-	copied atomic.Pointer[regions.Federation]
 }
 
 // askPause is the least time between two requests of CatchUp to the authoritative region.

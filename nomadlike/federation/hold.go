@@ -10,7 +10,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -19,19 +18,15 @@ import (
 // namedProjects limits the names in the reason of a hold.
 const namedProjects = 10
 
-// checkChange returns the rows that st must write for a change, and the source's record. It returns an error, and
-// stores a hold, if they would take this region back without an operator's consent.
+// checkChange returns the rows that st must write for a change. It returns an error, and stores a hold, if
+// they would take this region back without an operator's consent.
 func (f *Federation) checkChange(ctx context.Context, p fsm.Proposer, st state.Reader,
-	m *fromOriginal) ([]state.Row, *regions.Federation, error) {
+	m *fromOriginal) ([]state.Row, error) {
 	c := regions.Comparison{Own: regions.GetFederation(st)}
-	copied := f.copied.Load()
-	if len(c.Own.Restores) == 0 && copied != nil && copied.Version == c.Own.Version {
-		c.Own = copied
-	}
 	c.Source = federationAfter(c.Own, m.Rows) // before changesOf fits it to this region's log format
 	rows, err := changesOf(st, m.Rows, m.Buckets)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	harms := harmsOf(st, rows)
 	c.Harms = len(harms) > 0
@@ -39,15 +34,15 @@ func (f *Federation) checkChange(ctx context.Context, p fsm.Proposer, st state.R
 		return row.Table != "federation" && row.Table != regions.Revocations
 	})
 	if regions.MustHold(st, c) {
-		return nil, nil, f.refuse(ctx, p, st, newHold(st, c, harms))
+		return nil, f.refuse(ctx, p, st, newHold(st, c, harms))
 	}
 	superseded := regions.Followed(st) == "" && c.Source.Version.Compare(c.Own.Version) > 0
-	if superseded && settings.Reached(st, fsm.FormatOwners) {
+	if superseded {
 		// The comparison misses a project that is created meanwhile. A hold stops such changes before the next one.
 		_, err := regions.HoldPut.Propose(ctx, p, newHold(st, c, nil))
-		return nil, nil, cmp.Or(err, errRestart)
+		return nil, cmp.Or(err, errRestart)
 	}
-	return rows, c.Source, nil
+	return rows, nil
 }
 
 // checkHandOver is checkChange for the present tables of a server. The leader may not have seen them yet, or may be
@@ -65,7 +60,7 @@ func (f *Federation) checkHandOver(ctx context.Context, st state.Reader, server 
 	if err != nil {
 		return err
 	}
-	_, _, err = f.checkChange(ctx, f.core, st, m)
+	_, err = f.checkChange(ctx, f.core, st, m)
 	return err
 }
 
@@ -97,9 +92,6 @@ func holdError(hold *regions.Hold) error {
 
 // refuse stores a hold, and returns its reason as KindConflict.
 func (f *Federation) refuse(ctx context.Context, p fsm.Proposer, st state.Reader, hold *regions.Hold) error {
-	if !settings.Reached(st, fsm.FormatOwners) {
-		return needsUpgrade(hold.Reason)
-	}
 	refusal := holdError(hold)
 	old := regions.GetHold(st)
 	if old != nil && *hold == *old {
@@ -110,12 +102,6 @@ func (f *Federation) refuse(ctx context.Context, p fsm.Proposer, st state.Reader
 	}
 	f.logger.Error("this region keeps its identities", "error", refusal)
 	return refusal
-}
-
-// needsUpgrade is the refusal in a region whose log format has no holds.
-func needsUpgrade(reason string) error {
-	return structs.Errorf(structs.KindConflict, "%s (want every server of this region upgraded, before a promotion)",
-		reason)
 }
 
 // federationAfter returns the record of the federation in rows, or else before.

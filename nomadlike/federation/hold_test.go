@@ -14,8 +14,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gauges/gaugestest"
@@ -44,14 +42,6 @@ func (s *site) promote() (handedOver bool) {
 
 func (s *site) deleteProject(id structs.ProjectID) {
 	require.NoError(s.t, fsmtest.Propose(s.Core, identities.ProjectDelete, &identities.ProjectDeleteRequest{ID: id}))
-}
-
-func (s *site) setFormat(format fsm.Format) {
-	s.Write(func(tx *state.Txn) {
-		c := *settings.GetClusterSettings(tx)
-		c.Format = format
-		settings.PutClusterSettings(tx, &c)
-	})
 }
 
 // requireFollows fails unless a new project of the authority arrives without a hold.
@@ -313,61 +303,18 @@ func TestFailingCopyShows(t *testing.T) {
 	dutytest.Fails(t, copySubject+": ", func(ctx context.Context) { west.Lead(ctx, west.Core) })
 }
 
-// newMixedFormats returns an authority, and a region whose log format has no holds.
-func newMixedFormats(t *testing.T) (east, west *site) {
-	east, west = newAuthority(t, 1), newSite(t, "west", false)
-	west.setFormat(fsm.FormatOwners - 1)
-	require.NoError(t, west.join(east.token("west")))
-	return east, west
-}
-
-func TestOlderFormatTakesNoStateThatWentBack(t *testing.T) {
-	t.Parallel()
-	for _, changes := range []int{20, 0} { // with a higher serial, and with a lower one
-		east, west := newMixedFormats(t)
-		restore := east.save()
-		require.NoError(t, east.addProject("newer"))
-		west.await("the project", hasProject("newer"))
-		started := regions.Comparison{Own: regions.GetFederation(west.Stale()),
-			Source: regions.GetFederation(east.Stale()), Harms: true}
-		require.True(t, regions.MustHold(west.Stale(), started), "a new leader cannot rule out old disks")
-		east.downFor.Store("west", true)
-		restore()
-		for i := range changes {
-			require.NoError(t, east.addProject(structs.ProjectID(fmt.Sprint("other-", i))))
-		}
-		east.downFor.Clear()
-		_, err := west.Promote(t.Context())
-		require.ErrorContains(t, err, "lacks the projects newer (want every server of this region upgraded")
-		require.Empty(t, regions.Followed(east.Stale()))
-
-		west.setFormat(fsm.FormatOwners)
-		west.await("the hold", held)
-		require.False(t, west.promote())
-		require.True(t, hasProject("newer")(west.Stale()))
-	}
-}
-
+// The copy of a region that had a format before fsm.FormatOwners lacks the restores of that time.
 func TestUpgradeAfterAnEarlierRestoreIsNotHeld(t *testing.T) {
 	t.Parallel()
 	east, west := newAuthority(t, 1), newSite(t, "west", false)
 	token := east.token("west")
 	require.NoError(t, east.addProject("shop"))
 	east.save()()
-	west.setFormat(fsm.FormatOwners - 1)
 	require.NoError(t, west.join(token))
 	east.deleteProject("shop")
 	west.requireFollows(east)
-	unchanged := regions.Comparison{Own: regions.GetFederation(west.Stale()),
-		Source: regions.GetFederation(east.Stale())}
-	require.False(t, regions.MustHold(west.Stale(), unchanged), "a new leader, which has seen no restore")
-	west.setFormat(fsm.FormatOwners)
-	west.requireFollows(east)
-}
-
-func TestHandOverToAnOlderFormatIsNotHeld(t *testing.T) {
-	t.Parallel()
-	east, west := newMixedFormats(t)
-	require.True(t, west.promote())
-	east.requireFollows(west)
+	stored := *regions.GetFederation(west.Stale())
+	stored.Restores = nil
+	unchanged := regions.Comparison{Own: &stored, Source: regions.GetFederation(east.Stale())}
+	require.False(t, regions.MustHold(west.Stale(), unchanged))
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -150,9 +149,6 @@ func (f *Federation) Join(ctx context.Context, text, address string) error {
 	st, err := f.core.Read(ctx)
 	if err != nil {
 		return err
-	}
-	if !settings.Reached(st, fsm.FormatRegions) {
-		return structs.Errorf(structs.KindNotSupported, "regions need a newer log format: upgrade every server")
 	}
 	req := &joinRequest{Secret: t.Secret,
 		Applicant: regions.Applicant{Keystone: f.cfg.Keystone, Federation: regions.Heritage(st)}}

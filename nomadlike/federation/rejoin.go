@@ -6,6 +6,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -40,22 +41,21 @@ func (f *Federation) apply(ctx context.Context, addr, pin string, req joinReques
 		if err != nil {
 			return nil, err
 		}
-		if err := requireChecked(st, answer); err != nil {
+		if err := requireChecked(answer); err != nil {
 			return nil, err
 		}
 	}
 	return rpc.JoinRegion[regions.JoinRequest](ctx, f.pool, addr, pin, &req)
 }
 
-// requireChecked refuses the answer of an older server, which admits without a check, if this region may have
-// projects of its own: it is independent or held.
-func requireChecked(st state.Reader, answer *regions.JoinRequest) error {
-	follows := regions.Followed(st) != "" && regions.GetHold(st) == nil
-	if answer.Federation.ID == "" || follows {
+// requireChecked refuses an admission as the answer to a rejoin. Only a release that is too old admits without
+// checking the projects.
+func requireChecked(answer *regions.JoinRequest) error {
+	if answer.Federation.ID == "" {
 		return nil
 	}
-	return structs.Errorf(structs.KindConflict, "region %s has admitted this one, but cannot tell whether it would "+
-		"lose projects (want its servers upgraded, and the join repeated)", answer.Federation.Version.Authority)
+	return structs.Errorf(structs.KindConflict, "region %s runs a release that is too old: install %s there first",
+		answer.Federation.Version.Authority, fsm.PreviousRelease)
 }
 
 // check refuses an applicant whose projects st lacks, unless it is a member that has only missed their deletion.

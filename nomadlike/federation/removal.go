@@ -12,8 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -87,9 +85,6 @@ func (f *Federation) checkRemoval(ctx context.Context, st state.Reader) error {
 	}
 	hold.Removed = true
 	hold.Reason = fmt.Sprintf("region %s was removed from the federation", f.cfg.Region)
-	if !settings.Reached(st, fsm.FormatOwners) {
-		return needsUpgrade(hold.Reason)
-	}
 	f.logger.Warn("this region was removed from the federation")
 	_, err := regions.HoldPut.Propose(ctx, f.core, &hold)
 	if structs.IsChanged(err) { // the leader and a promotion may both have asked

@@ -110,11 +110,9 @@ func TestMemberThatMissedADeletionJoinsAgain(t *testing.T) {
 	require.ErrorContains(t, question.check(east.Stale(), applicant), "would lose the projects used")
 }
 
-func TestIndependentRegionNeedsTheCheckOfProjects(t *testing.T) {
+func TestRejoinNeedsTheCheckOfProjects(t *testing.T) {
 	t.Parallel()
-	east, west, north := newMissedRemoval(t, true)
-	west.promote()
-	admission := &regions.JoinRequest{Federation: *regions.GetFederation(east.Stale())}
-	require.ErrorContains(t, requireChecked(west.Stale(), admission), "want its servers upgraded")
-	require.NoError(t, requireChecked(north.Stale(), &regions.JoinRequest{}))
+	admission := &regions.JoinRequest{Federation: regions.Federation{ID: "federation"}}
+	require.ErrorContains(t, requireChecked(admission), "too old: install")
+	require.NoError(t, requireChecked(&regions.JoinRequest{}))
 }

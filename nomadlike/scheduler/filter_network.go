@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -17,7 +16,7 @@ func (networkFilter) name() string { return "NetworkFilter" }
 
 // applies skips the search for agents in the common case: all hosts can carry tunnels.
 func (networkFilter) applies(q *query) bool {
-	if q.Services != "" || q.EC2 || q.Blackhole || q.Restriction != "" || q.JobNeeds != "" {
+	if q.Services != "" {
 		return true
 	}
 	return len(q.Networks) > 0 && (!q.scheduler.cache.agents.alike || len(q.scheduler.cache.disconnected) > 0 ||
@@ -31,14 +30,7 @@ func (networkFilter) pass(q *query, h *candidate) bool {
 			return false
 		}
 	}
-	if q.Services != "" && a.OnlySwitches() || q.EC2 && h.host.Format < fsm.FormatAWS ||
-		q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
-		return false
-	}
-	if h.host.Format < q.JobFormat {
-		return false
-	}
-	if q.Blackhole && h.host.Format < fsm.FormatOwners {
+	if q.Services != "" && a.OnlySwitches() {
 		return false
 	}
 	return len(q.Networks) == 0 || h.host.BlockingNetworks(q.Networks) == nil
@@ -77,23 +69,8 @@ func (networkFilter) why(q *query, h *candidate) string {
 			return why
 		}
 	}
-	if q.EC2 && h.host.Format < fsm.FormatAWS {
-		return "the host's agent is too old for the route tables, DHCP options or metadata options of EC2"
-	}
-	if q.Restriction != "" && h.host.Format < fsm.FormatNetworks {
-		return TooOld + q.Restriction
-	}
-	if h.host.Format < q.JobFormat {
-		return TooOld + q.JobNeeds
-	}
-	if q.Blackhole && h.host.Format < fsm.FormatOwners {
-		return TooOld + "blackhole routes"
-	}
 	return NotServed + q.Services
 }
-
-// TooOld begins the reason for what the agent of a host lacks. Users may read it.
-const TooOld = "the host's agent is too old for "
 
 // NotServed begins the reason for what a host with networks.Agent.OnlySwitches lacks. Users may read it.
 const NotServed = "the virtual switches of the hypervisor do not serve "

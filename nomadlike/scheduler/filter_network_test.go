@@ -9,7 +9,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
@@ -89,42 +88,4 @@ func TestMissingBridgeBlocksOnlyItsNetwork(t *testing.T) {
 		r.Networks = []*networks.Network{{Type: networks.TypeFlat, PhysicalNetwork: physical}}
 		require.Equal(t, physical == "office", w.scheduler(t, cache).Place([]Request{r})[0].HostID == h.ID, physical)
 	}
-}
-
-func TestOlderHostsGetNoRestrictedNetworks(t *testing.T) {
-	t.Parallel()
-	w, h, cache := newWorld(), hostNo(1), NewCache()
-	h.Format = fsm.FormatAWS - 1
-	w.put(h)
-	w.write(func(tx *state.Txn) {
-		networks.PutAgent(tx, &networks.Agent{HostID: h.ID, Tunnel: netip.MustParseAddr("192.0.2.1")})
-	})
-	place := func(egress bool) instances.Placement {
-		r := small(1)
-		r.Networks, r.EC2 = []*networks.Network{{Type: networks.TypeVXLAN}}, egress
-		return w.scheduler(t, cache).Place([]Request{r})[0]
-	}
-	require.Equal(t, h.ID, place(false).HostID)
-	require.Equal(t, "NetworkFilter", place(true).Explanation.Refused[0].Filter)
-	upgraded := *h
-	upgraded.Format = fsm.FormatAWS
-	w.put(&upgraded)
-	require.Equal(t, h.ID, place(true).HostID)
-}
-
-// One cache sees a slot with checks, and then one with a command.
-func TestOlderHostGetsNoProgram(t *testing.T) {
-	t.Parallel()
-	w, h := newWorld(), hostNo(1)
-	cache := NewCache()
-	h.Format = fsm.FormatJobs
-	w.put(h)
-	w.write(func(tx *state.Txn) { networks.PutAgent(tx, &networks.Agent{HostID: h.ID}) })
-	checked, program := small(1), small(1)
-	checked.JobNeeds, checked.JobFormat = "checks", fsm.FormatJobs
-	program.JobNeeds, program.JobFormat = "commands", fsm.FormatOwners
-	require.Equal(t, h.ID, w.scheduler(t, cache).Place([]Request{checked})[0].HostID)
-	p := w.scheduler(t, cache).Place([]Request{program})[0]
-	require.Empty(t, p.HostID)
-	require.Contains(t, p.Explanation.Refused[0].Example, TooOld+"commands")
 }

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -37,19 +35,14 @@ type Request struct {
 	Host         string           // name of the requested host; "" for any
 	Avoid        []structs.HostID // hosts where the operation has failed, and Keepers
 	// Keepers have kept disks of the instance. A driver has one guest of an instance, so they cannot take it.
-	Keepers     []structs.HostID
-	Hints       []byte // scheduler hints as a JSON object; empty if there are none
-	Move        *Move  // for an instance that already has a host; otherwise nil
-	Networks    []*networks.Network
-	Services    string          // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
-	EC2         bool            // the host must know fsm.FormatAWS, to enforce egress modes or metadata options
-	Blackhole   bool            // networks.HasBlackhole of one of the networks
-	Restriction string          // networks.Restriction of one of the ports, or ""
-	JobNeeds    string          // jobs.Group.NeedsOfHost of its slot, or ""
-	JobFormat   fsm.Format      // jobs.Group.HostFormat
-	Restores    bool            // a backup is yet to be written to the guest
-	Stores      []string        // of the instance's volumes; "" is any store
-	Shares      []volumes.Share // of the instance's volumes
+	Keepers  []structs.HostID
+	Hints    []byte // scheduler hints as a JSON object; empty if there are none
+	Move     *Move  // for an instance that already has a host; otherwise nil
+	Networks []*networks.Network
+	Services string          // what the instance would miss on a host with networks.Agent.OnlySwitches, or ""
+	Restores bool            // a backup is yet to be written to the guest
+	Stores   []string        // of the instance's volumes; "" is any store
+	Shares   []volumes.Share // of the instance's volumes
 	// Hardware is nil if any place inside a host will do. With HardwareError no host will.
 	Hardware      *hardware.Request
 	HardwareError error
@@ -109,18 +102,7 @@ func RequestOf(r state.Reader, e *instances.Evaluation) (Request, bool) {
 	if req.Slot = jobs.SlotOf(r, ins.ID); req.Slot != nil && op.Kind == instances.OpBuild {
 		req.Shun = req.Slot.Avoid
 	}
-	if req.Slot != nil {
-		g := req.Slot.Spec(r)
-		req.JobNeeds, req.JobFormat = g.NeedsOfHost(), g.HostFormat()
-	}
 	req.Services = servicesOf(r, &req)
-	for _, p := range networks.DevicePorts(r, string(ins.ID)) {
-		req.Restriction = cmp.Or(req.Restriction, networks.Restriction(r, p))
-	}
-	req.EC2 = ins.GuestOptions().Restricts() || slices.ContainsFunc(req.Networks,
-		func(n *networks.Network) bool { return networks.NeedsEgress(r, n.ID) })
-	req.Blackhole = slices.ContainsFunc(req.Networks,
-		func(n *networks.Network) bool { return networks.HasBlackhole(r, n.ID) })
 	return req, true
 }
 

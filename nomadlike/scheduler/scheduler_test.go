@@ -149,10 +149,6 @@ func TestRequestOf(t *testing.T) {
 		VCPUs: 1, MemoryMiB: 2, DiskGiB: 3},
 		ExtraSpecs: map[string]string{"a": "b"}, ImageProps: map[string]string{"c": "d"}, Zone: "z", Host: "n",
 		Avoid: []structs.HostID{"h"}, Hints: []byte("{}")}, r)
-	ins.MetadataOptions = &instances.MetadataOptions{TokensRequired: true}
-	w.write(func(tx *state.Txn) { instances.PutInstance(tx, new(ins)) })
-	r, _ = RequestOf(w.Snapshot(), e)
-	require.True(t, r.EC2)
 	for _, change := range []func(o *instances.Operation, i *instances.Instance){
 		func(o *instances.Operation, _ *instances.Instance) { o.Step = instances.StepSpawn },
 		func(o *instances.Operation, _ *instances.Instance) { o.Status = instances.OpCancelled },

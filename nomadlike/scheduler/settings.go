@@ -6,9 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -53,19 +51,4 @@ func SameSettings(a, b *settings.ClusterSettings) bool {
 		missing(a) == missing(b) && maps.EqualFunc(a.PCIAliases, b.PCIAliases, slices.Equal) &&
 		slices.Equal(a.IsolatedHosts, b.IsolatedHosts) && slices.Equal(a.IsolatedImages, b.IsolatedImages) &&
 		a.SharedIsolatedHosts == b.SharedIsolatedHosts && a.HostSubsetSize == b.HostSubsetSize
-}
-
-// FormatOf returns the log format from which on all servers know a filter or a weigher. A server
-// places nothing while the settings have a name that it does not know.
-func FormatOf(name string) fsm.Format {
-	switch name {
-	case numaTopologyFilter{}.name(), pciPassthroughFilter{}.name():
-		return fsm.FormatGuests
-	case isolatedHostsFilter{}.name(), typeAffinityFilter{}.name(), "AvailabilityZoneFilter", "CoreFilter",
-		"DiskFilter", "RamFilter", "RetryFilter", instances.FilterAggregateCore, instances.FilterAggregateRAM,
-		instances.FilterAggregateDisk, weighers[weighPCI].name, weighers[weighBuildFailures].name,
-		weighers[weighHypervisorVersion].name, weighers[weighImageProperties].name:
-		return fsm.FormatJobs
-	}
-	return fsm.FormatFirst
 }

@@ -40,10 +40,7 @@ func (c *Cache) kindOf(q *query) (k kind, exceptions []structs.HostID, ok bool) 
 				needs = appendString(append(needs, 'b'), string(q.ProjectID))
 			}
 		case networkFilter:
-			needs = strconv.AppendBool(strconv.AppendBool(append(needs, 'r'), q.Services != ""), q.EC2)
-			needs = strconv.AppendBool(needs, q.Restriction != "")
-			needs = binary.AppendUvarint(needs, uint64(q.JobFormat))
-			needs = strconv.AppendBool(needs, q.Blackhole)
+			needs = strconv.AppendBool(append(needs, 'r'), q.Services != "")
 			for _, n := range q.Networks {
 				needs = appendString(appendString(append(needs, 'n'), string(n.Type)), n.PhysicalNetwork)
 			}

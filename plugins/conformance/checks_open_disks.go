@@ -57,7 +57,6 @@ func checkOpenDisks(s *session) {
 	if s.h.Volume != nil && s.h.lacks(RootVolume) == "" {
 		spec, root := s.spec(false), s.volume()
 		root.BootIndex = 0
-		spec.ImageProperties = spec.Properties()
 		spec.Image, spec.RootGiB = nil, 0
 		spec.Volumes = []driver.Volume{root}
 		s.createAs(spec)

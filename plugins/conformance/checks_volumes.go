@@ -26,7 +26,7 @@ func checkRootVolume(s *session) {
 	spec, root := s.spec(true), s.volume()
 	image := spec.Image
 	root.BootIndex = 0
-	spec.Image, spec.ImageProperties, spec.RootGiB = nil, spec.Properties(), 0
+	spec.Image, spec.RootGiB = nil, 0
 	spec.Volumes = []driver.Volume{root, s.volume()}
 	s.liveWithVolumes(spec, image)
 }
@@ -72,7 +72,7 @@ func (s *session) liveWithVolumes(spec *driver.InstanceSpec, rescueImage *driver
 // present returns the spec of a new operation that makes no disk.
 func present(spec *driver.InstanceSpec) *driver.InstanceSpec {
 	next := *spec
-	next.InstanceRef, next.Image, next.ImageProperties = *again(spec), nil, spec.Properties()
+	next.InstanceRef, next.Image = *again(spec), nil
 	return &next
 }
 

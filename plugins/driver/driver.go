@@ -293,15 +293,13 @@ type InstanceSpec struct {
 	EphemeralGiB int64
 	SwapMiB      int64
 	ExtraSpecs   map[string]string // of the flavor, e.g. hw:cpu_policy
-	// EphemeralDisks divides EphemeralGiB into at most two disks. Older agents leave it empty; see
-	// Ephemerals.
+	// EphemeralDisks divides EphemeralGiB into at most two disks.
 	EphemeralDisks []EphemeralDisk
 	// Key is a random passphrase for the instance's local disks, if its flavor or image asks for their
 	// encryption, and for the state of its TPM. It is nil for an instance without one, and otherwise the
 	// same in every call. Keep it in memory only, because Recover brings it again, and never log it.
 	Key []byte
-	// HostID is the cluster's id of the host that gets the call. It is "" outside of an operation, and
-	// from older agents.
+	// HostID is the cluster's id of the host that gets the call. It is "" outside of an operation.
 	HostID string
 	// LostHostID is the HostID of the lost host whose guest Create replaces, or "". A driver that reaches
 	// the disks of that guest goes on with their content, and keeps that guest from changing it.
@@ -347,14 +345,8 @@ type InstanceSpec struct {
 	ConfigDrivePath string // an ISO 9660 or vfat image that the agent made; "" for none
 }
 
-// Properties returns the properties of the instance's image. An older agent sends them only as part
-// of Image.
-func (s *InstanceSpec) Properties() map[string]string {
-	if len(s.ImageProperties) == 0 && s.Image != nil {
-		return s.Image.Properties
-	}
-	return s.ImageProperties
-}
+// Properties returns the properties of the instance's image.
+func (s *InstanceSpec) Properties() map[string]string { return s.ImageProperties }
 
 // File is a file that is put into a guest.
 type File struct {

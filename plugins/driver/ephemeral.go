@@ -7,9 +7,4 @@ type EphemeralDisk struct {
 }
 
 // Ephemerals returns the ephemeral disks in the guest's order.
-func (s *InstanceSpec) Ephemerals() []EphemeralDisk {
-	if len(s.EphemeralDisks) == 0 && s.EphemeralGiB > 0 {
-		return []EphemeralDisk{{GiB: s.EphemeralGiB}}
-	}
-	return s.EphemeralDisks
-}
+func (s *InstanceSpec) Ephemerals() []EphemeralDisk { return s.EphemeralDisks }

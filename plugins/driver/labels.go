@@ -3,7 +3,7 @@ package driver
 import "time"
 
 // InstanceLabels describe an instance to the tools that monitor a hypervisor. They have no effect on
-// the guest. Older agents leave them empty.
+// the guest.
 type InstanceLabels struct {
 	FlavorID, FlavorName  string
 	UserName, ProjectName string // "" if an external Identity service has them

@@ -14,8 +14,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -59,9 +57,6 @@ func failedAttempt(r state.Reader) error {
 // round verifies the hosts that are due.
 func (k *Keeper) round(ctx context.Context, l duty.Lead) error {
 	r, now := l.Stale(), l.WallClock().Now()
-	if !settings.Reached(r, fsm.FormatRemaining) {
-		return nil
-	}
 	due := slices.Collect(state.Where(instances.Hosts(r), func(h *instances.Host) bool {
 		if h.Status == instances.HostDown {
 			return false

@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -50,9 +48,6 @@ func (s *Service) SetQuota(ctx context.Context, caller policy.Caller, p structs.
 	}
 	if limit < -1 {
 		return invalid("the quota is %d (want -1 or more).", limit)
-	}
-	if !settings.Reached(s.core.Stale(), fsm.FormatOwners) {
-		return structs.Errorf(structs.KindNotSupported, "The quota can be set after every server is upgraded.")
 	}
 	_, err := networks.QuotaSet.Propose(ctx, s.core,
 		&networks.QuotaSetRequest{ProjectID: p, Limits: map[string]int64{networks.QuotaBalancer: limit}, Force: true})

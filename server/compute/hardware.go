@@ -6,7 +6,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
@@ -18,16 +17,9 @@ func checkHardware(rd state.Reader, in hardware.Input) error {
 		return invalid("Invalid flavor or image: %v.", err)
 	}
 	if r, _ := hardware.Parse(in); r != nil {
-		if !settings.Reached(rd, fsm.FormatGuests) {
-			return invalid("Dedicated CPUs, NUMA nodes, page sizes and host devices are not available until every " +
-				"server is upgraded.")
-		}
 		if err := r.CheckAliases(settings.GetClusterSettings(rd).PCIAliases); err != nil {
 			return invalid("%v.", err)
 		}
-	}
-	if in.Encrypted() && !settings.Reached(rd, fsm.FormatGroups) {
-		return invalid("Encrypted local disks are not available until every server is upgraded.")
 	}
 	for _, t := range hardware.Traits(in.Specs, in.Props) {
 		if noHostHas(rd, t) {

@@ -379,7 +379,7 @@ func (s *Service) createRequest(caller policy.Caller, model *template, from, n i
 		}
 		op := newOperation(caller, &ins, instances.OpBuild)
 		op.Args.DataGiB = dataGiB
-		s.setPassword(&op.Args, op.ID, model.password)
+		op.Args.Secret = model.password
 		req.Instances = append(req.Instances, ins)
 		req.Operations = append(req.Operations, op)
 		if ins.NeedsKey() {

@@ -183,7 +183,7 @@ func (s *Service) Evacuate(ctx context.Context, caller policy.Caller, id structs
 	}
 	op := newOperation(caller, ins, instances.OpEvacuate)
 	op.Args.StayOff = spec.StayOff
-	s.setPassword(&op.Args, op.ID, spec.AdminPassword)
+	op.Args.Secret = spec.AdminPassword
 	if spec.Host != "" {
 		if instances.HostByName(rd, spec.Host) == nil {
 			return notFound("Compute host %s not found.", spec.Host)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -116,7 +115,7 @@ func (s *Service) Rescue(ctx context.Context, caller policy.Caller, id structs.I
 	}
 	op := newOperation(caller, ins, instances.OpRescue)
 	op.Args.ImageID = ins.ImageID
-	s.setPassword(&op.Args, op.ID, password)
+	op.Args.Secret = password
 	if imageID != "" {
 		img, err := s.bootableImage(ctx, caller, imageID, ins)
 		if err != nil {
@@ -143,7 +142,7 @@ func (s *Service) SetPassword(ctx context.Context, caller policy.Caller, id stru
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpSetPassword)
-	s.setPassword(&op.Args, op.ID, password)
+	op.Args.Secret = password
 	if err := s.start(ctx, caller, op); err != nil {
 		return err
 	}
@@ -295,13 +294,4 @@ func (s *Service) setDataSize(req *instances.OperationCreateRequest) {
 		image = cmp.Or(image, req.Rebuild.ImageID)
 	}
 	op.Args.DataGiB = operation.DataGiB(rd, op.Kind, ins, image)
-}
-
-// setPassword gives an operation a password for the guest.
-func (s *Service) setPassword(args *instances.OperationArgs, id structs.OperationID, password string) {
-	if settings.Reached(s.core.Stale(), fsm.FormatTrust) {
-		args.Secret = password
-	} else { // the log is not encrypted yet
-		args.SealedSecret = s.SecretKey.Seal(id, password)
-	}
 }

@@ -5,7 +5,6 @@ package compute
 import (
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -17,7 +16,6 @@ type Options struct {
 	// do not return a password for a new instance ([api]enable_instance_password = false)
 	NoAdminPass bool
 	Tokens      revocation.Verifier // ends consoles with the rights of their users; nil never does
-	SecretKey   nomadlike.SecretKey // encrypts passwords on their way to hosts
 	// PasswordWait is how long SetPassword waits for the guest.
 	PasswordWait time.Duration
 	// [DEFAULT]default_schedule_zone: zone of instances that request none; "" is any

@@ -7,7 +7,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/whatif"
@@ -64,7 +63,7 @@ func (s *Service) SetPartitionPolicy(ctx context.Context, caller policy.Caller, 
 		return conflict("Instance %s is locked", id)
 	case stop && ins.StopOnPartition:
 		return nil
-	case stop && h != nil && (h.Format < fsm.FormatOwners || !h.SelfFences):
+	case stop && h != nil && !h.SelfFences:
 		return conflict("The agent or the driver of the instance's host is too old for this change.")
 	}
 	request := &commands.PartitionRequest{ID: id, Stop: stop, Now: s.Time()}

@@ -92,7 +92,7 @@ func (s *Service) Rebuild(ctx context.Context, caller policy.Caller, id structs.
 		return err
 	}
 	op := newOperation(caller, ins, instances.OpRebuild)
-	s.setPassword(&op.Args, op.ID, spec.AdminPassword)
+	op.Args.Secret = spec.AdminPassword
 	minMemoryMiB := img.MinMemoryMiB
 	if ins.Flavor.RootOnVolume {
 		if spec.Reimage {

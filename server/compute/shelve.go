@@ -5,8 +5,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
 )
@@ -28,8 +26,8 @@ func (s *Service) Shelve(ctx context.Context, caller policy.Caller, id structs.I
 	}
 	op.Args.OffloadAfter = s.OffloadAfter
 	img := s.newImage(rd, ins, ins.Name+"-shelved", nil)
-	// An external service cannot know that the image is the only disk. An older leader could not delete it.
-	if s.Images.Endpoint() != "" && settings.Reached(rd, fsm.FormatVersions) {
+	// An external service cannot know that the image is the only disk.
+	if s.Images.Endpoint() != "" {
 		img.Protected, img.Tags = true, []string{images.TagShelved}
 	}
 	return s.makeImage(ctx, caller, rd, ins, op, img)

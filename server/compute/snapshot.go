@@ -108,7 +108,7 @@ func (spec *SnapshotSpec) check(rd state.Reader, ins *instances.Instance) error 
 // without the other.
 func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.Reader, ins *instances.Instance,
 	op instances.Operation, img *images.Image) error {
-	key, err := s.imageKey(rd, ins)
+	key, err := s.imageKey(ins)
 	if err != nil {
 		return err
 	}
@@ -128,15 +128,13 @@ func (s *Service) makeImage(ctx context.Context, caller policy.Caller, rd state.
 
 // imageKey returns a new key for an image of an instance's root disk, or nil if that disk is not encrypted. It is
 // not the instance's key, because other projects may get the image.
-func (s *Service) imageKey(rd state.Reader, ins *instances.Instance) ([]byte, error) {
-	const refusal = "The root disk of instance %s is encrypted, and an image of it is not available %s."
+func (s *Service) imageKey(ins *instances.Instance) ([]byte, error) {
 	switch {
 	case !ins.Encrypted():
 		return nil, nil
 	case s.Images.Endpoint() != "": // its users could replace or delete the image, and the key would not follow
-		return nil, conflict(refusal, ins.ID, "with an external Image service")
-	case !settings.Reached(rd, fsm.FormatVersions):
-		return nil, conflict(refusal, ins.ID, "until every server is upgraded")
+		return nil, conflict("The root disk of instance %s is encrypted, and an image of it is not available with an "+
+			"external Image service.", ins.ID)
 	}
 	return newKey(), nil
 }

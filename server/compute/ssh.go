@@ -7,7 +7,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/consolestream"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -65,8 +64,6 @@ func (s *Service) sshEndpoint(rd state.Reader, ins *instances.Instance) (*instan
 		return lacks("the built-in consoles")
 	case h == nil:
 		return nil, notReady(ins)
-	case h.Format < fsm.FormatOwners:
-		return lacks("a newer agent on the instance's host")
 	case networks.GetAgent(rd, h.ID).OnlySwitches() || h.Driver == "fake":
 		return lacks("a host that runs the services of networks")
 	}

@@ -72,8 +72,7 @@ func (s *Service) fit(ctx context.Context, caller policy.Caller, sim *whatif.Sim
 	for _, f := range o.Explanation.Refused {
 		fmt.Fprintf(&filters, "; %s refuses %d", f.Filter, f.Count)
 		_, rule, ok := strings.Cut(f.Example, ": ") // without the host's name
-		public := strings.HasPrefix(rule, scheduler.NotServed) || strings.HasPrefix(rule, scheduler.TooOld)
-		if ok && (f.Filter == "JobFilter" || public) {
+		if ok && (f.Filter == "JobFilter" || strings.HasPrefix(rule, scheduler.NotServed)) {
 			fmt.Fprintf(&filters, " (%s)", rule)
 		}
 	}

@@ -11,8 +11,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
@@ -239,28 +237,6 @@ func TestGuestThatNeitherStartsNorCanBeReplacedRests(t *testing.T) {
 		c.pass(10 * time.Minute)
 		require.Contains(t, c.slots()[0].Reason, "Can not find requested image")
 		c.requireQuiet()
-	})
-}
-
-func TestChecksNeedAHostThatRunsThem(t *testing.T) {
-	inCloud(t, func(t *testing.T, c *cloud) {
-		c.settle(shopOf(1))
-		setFormat := func(f fsm.Format) {
-			for old := range instances.Hosts(c.core.Stale()) {
-				h := old.Copy()
-				h.Format = f
-				c.core.Write(func(tx *state.Txn) { instances.PutHost(tx, h) })
-			}
-		}
-		setFormat(fsm.FormatDumps)
-		c.run(checked(2, "1", "0"))
-		c.requireStates(available, jobs.SlotBlocked)
-		for _, s := range c.slots() {
-			require.Contains(t, s.Reason, "too old for the checks of jobs")
-		}
-		setFormat(fsm.FormatJobs)
-		c.pass(2 * time.Minute)
-		c.requireDeployed(2, 2)
 	})
 }
 

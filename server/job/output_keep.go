@@ -11,8 +11,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -64,8 +62,8 @@ func (s *Service) keepLog(ctx context.Context, rd state.Reader, slot *jobs.Slot)
 		}
 	}
 	console, _ = s.core.ConsoleOutput(reading, ins, s.Compute.ConsoleLineLimit) // not every guest has one
-	if s.Objects == nil || !settings.Reached(rd, fsm.FormatOwners) {
-		return console, errors.New("the servers keep logs when all of them are upgraded")
+	if s.Objects == nil {
+		return console, errors.New("this server has no object store for logs")
 	}
 	return console, s.store(ctx, slices.Concat(out.Data, console), &jobs.KeptLog{Key: slot.Key, Version: slot.Version,
 		Run: slot.Run, Group: slot.Group, Slot: slot.Name(), InstanceID: ins.ID, OutputSize: int64(len(out.Data)),

@@ -7,9 +7,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 )
 
 // tasks has the task that makes a change of each class.
@@ -422,11 +420,5 @@ func (o *rollout) check(slot *jobs.Slot, c *jobs.Change) error {
 		return err
 	}
 	c.Task = task
-	h, needs := instances.GetHost(o.rd, instances.GetInstance(o.rd, slot.InstanceID).HostID), o.group.NeedsOfHost()
-	newNeeds := c.Slot.Version != slot.Version && o.group.HostFormat() > slot.Spec(o.rd).HostFormat()
-	if newNeeds && max(task, slot.Task) < jobs.TaskReplace && h != nil && h.Format < o.group.HostFormat() {
-		o.wakeIn(maxRefusal) // the upgrade of a host does not wake a job
-		return conflict("%s", scheduler.TooOld+needs)
-	}
 	return nil
 }

@@ -13,8 +13,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -95,9 +93,7 @@ func (s *Service) check(ctx context.Context, caller policy.Caller, rd state.Read
 	sub.version, sub.job.Counts = v, jobs.CountsAfter(rd, &sub.job, v)
 	for i := range v.Groups {
 		g := &v.Groups[i]
-		if strings.Contains(g.Name, "-") && !settings.Reached(rd, fsm.FormatOwners) {
-			top.block("group", i, g.Name).add("name", "a dash in the name needs all servers to be upgraded")
-		} else if err := jobs.CheckSlotNames(rd, sub.job.Key, v, g.Name); err != nil {
+		if err := jobs.CheckSlotNames(rd, sub.job.Key, v, g.Name); err != nil {
 			top.block("group", i, g.Name).add("name", "%v", err)
 		}
 		if g.Backup != "" {

@@ -12,8 +12,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -53,10 +51,6 @@ func (s *Service) Drain(ctx context.Context, caller policy.Caller, spec DrainSpe
 	rd, err := s.core.Read(ctx)
 	if err != nil {
 		return err
-	}
-	if !settings.Reached(rd, fsm.FormatJobs) {
-		return structs.Errorf(structs.KindNotSupported, "the leader drains hosts from log format %d on, nothing was "+
-			"changed: upgrade every server, or use `kilonova host drain` of the previous release", fsm.FormatJobs)
 	}
 	start, err := s.startRequest(rd, caller, spec)
 	if err == nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/backup/restore"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -313,10 +312,8 @@ func TestRefusedDrainChangesNothing(t *testing.T) {
 	refused(structs.KindConflict, c.Drain(ctx, root, DrainSpec{Hosts: []string{"h1", "h3"}}))
 	refused(structs.KindNotFound, c.CancelDrain(ctx, root, "h1"))
 
-	c.setCluster(func(s *settings.ClusterSettings) { s.Format = fsm.FormatChecks })
-	refused(structs.KindNotSupported, c.Drain(ctx, root, one))
 	plan, err := c.PlanDrain(ctx, root, one)
-	require.NoError(t, err, "a plan needs no log format")
+	require.NoError(t, err)
 	require.Equal(t, []string{"i1 done live"}, itemsOf(plan.After, "h1"))
 }
 

@@ -3,9 +3,6 @@ package native
 import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/schema"
@@ -33,9 +30,6 @@ func (s *service) fenceHost(r *httpapi.Request) (any, error) {
 	st, h, err := hostOfPath(r)
 	if err != nil {
 		return nil, err
-	}
-	if !settings.Reached(st, fsm.FormatTrust) { // before the power is cut
-		return nil, structs.Errorf(structs.KindNotSupported, "Hosts can be fenced after every server is upgraded.")
 	}
 	proof := instances.Fence{UserID: r.Caller.UserID, Reason: req.Reason}
 	if req.ConfirmOff {

@@ -101,8 +101,6 @@ func usageWarnings(h *instances.Host, report *usage.Report, err error, admin boo
 	switch {
 	case err != nil && h.Status == instances.HostDown:
 		return warn("is down", "")
-	case structs.IsKind(err, structs.KindNotSupported):
-		return warn("needs an upgrade to measure usage", "")
 	case err != nil:
 		return warn("does not answer", ": "+err.Error())
 	case report.Unsupported:

@@ -120,5 +120,5 @@ func TestHostMetrics(t *testing.T) {
 	require.NotContains(t, text, "moved-away")
 	get("/v1/metrics/hosts/none", 404)
 	w.core.HostCalls.Usage = nil
-	require.Contains(t, get(path, 503), "needs an upgrade")
+	require.Contains(t, get(path, 503), "does not answer")
 }

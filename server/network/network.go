@@ -93,7 +93,7 @@ func (s *Service) checkNetwork(rd state.Reader, _ policy.Caller, old, n *network
 		func(a string) bool { return strings.HasPrefix(a, "provider:") }) {
 		return invalidInput("segments and provider attributes cannot both be set")
 	}
-	if err := checkDefaultNetwork(rd, n, given); err != nil {
+	if err := checkDefaultNetwork(n, given); err != nil {
 		return err
 	}
 	if err := checkZones(rd, n.ZoneHints); err != nil {

@@ -21,9 +21,9 @@ func PutProviderRule(ctx context.Context, core nomadlike.Core,
 		return nil, err
 	}
 	for a := range networks.Agents(rd) {
-		if why := unenforced(rd, a.HostID); why != "" {
+		if a.OnlySwitches() {
 			for range networks.HostPorts(rd, a.HostID) {
-				return nil, conflict("", "host %s cannot enforce provider rules: it %s", a.Host, why)
+				return nil, conflict("", "host %s cannot enforce provider rules: it %s", a.Host, onlySwitches)
 			}
 		}
 	}

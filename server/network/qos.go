@@ -73,10 +73,10 @@ func (s *Service) QoSRules(prefix string, t networks.QoSRuleType) QoSRules {
 	})
 }
 
-// withQoS extends the check of a kind whose resources can have a QoS policy. A new policy must be visible to the
-// caller, and enforced by the hosts that may serve the resource.
-func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) structs.QoSPolicyID,
-	checkHosts func(state.Reader, *T) error) kind[ID, T, S] {
+// allowQoS extends the check of a kind whose resources can have a QoS policy. A new policy must be visible to the
+// caller, and enforced by the hosts that may serve the resource. checkHosts may be nil.
+func allowQoS[ID ~string, T, S any](s *Service, k *kind[ID, T, S], of func(*T) structs.QoSPolicyID,
+	checkHosts func(state.Reader, *T) error) {
 	check := k.check
 	k.borrows = func(rd state.Reader, v *T) networks.Borrowed {
 		return networks.QoSSharing.Borrow(rd, string(of(v)), common(v).ProjectID)
@@ -102,9 +102,11 @@ func withQoS[ID ~string, T, S any](s *Service, k kind[ID, T, S], of func(*T) str
 		if _, err := s.QoSPolicies.find(rd, caller, of(v)); err != nil {
 			return err
 		}
+		if checkHosts == nil {
+			return nil
+		}
 		return checkHosts(rd, v)
 	}
-	return k
 }
 
 // checkQoSRemoval refuses to take a policy from a resource unless the caller may use that policy. Operators
@@ -128,7 +130,7 @@ func (s *Service) checkQoSRemoval(rd state.Reader, caller policy.Caller, id stru
 func (s *Service) addQoS() {
 	const what = "QoS policies"
 	s.QoSPolicies = newCollection(s.core, s.qosPolicyKind())
-	*s.Networks.details() = withQoS(s, *s.Networks.details(),
+	allowQoS(s, s.Networks.details(),
 		func(n *networks.Network) structs.QoSPolicyID { return n.QoSPolicyID },
 		func(rd state.Reader, n *networks.Network) error {
 			for p := range networks.NetworkPorts(rd, n.ID) {
@@ -138,20 +140,8 @@ func (s *Service) addQoS() {
 			}
 			return nil
 		})
-	*s.Ports.details() = withQoS(s, *s.Ports.details(), func(p *networks.Port) structs.QoSPolicyID { return p.QoSPolicyID },
+	allowQoS(s, s.Ports.details(), func(p *networks.Port) structs.QoSPolicyID { return p.QoSPolicyID },
 		func(rd state.Reader, p *networks.Port) error { return checkEnforced(rd, p, what) })
-	*s.Routers.details() = withQoS(s, *s.Routers.details(), func(v *networks.Router) structs.QoSPolicyID { return v.QoSPolicyID },
-		checkRouterHosts)
-	*s.FloatingIPs.details() = withQoS(s, *s.FloatingIPs.details(),
-		func(f *networks.FloatingIP) structs.QoSPolicyID { return f.QoSPolicyID }, checkRouterHosts)
-}
-
-// checkRouterHosts refuses a QoS policy for an external address while a host that could get the address is too old.
-func checkRouterHosts[T any](rd state.Reader, _ *T) error {
-	for a := range networks.Agents(rd) {
-		if why := unenforced(rd, a.HostID); why != "" && !a.OnlySwitches() {
-			return conflict(reasonNotEnforced, "Gateways and floating IPs cannot have QoS policies: a host %s.", why)
-		}
-	}
-	return nil
+	allowQoS(s, s.Routers.details(), func(v *networks.Router) structs.QoSPolicyID { return v.QoSPolicyID }, nil)
+	allowQoS(s, s.FloatingIPs.details(), func(f *networks.FloatingIP) structs.QoSPolicyID { return f.QoSPolicyID }, nil)
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/policy"
@@ -57,15 +55,6 @@ func (s *Service) SetQuota(ctx context.Context, caller policy.Caller, p structs.
 		if _, ok := known[name]; !ok {
 			return nil, invalid("HTTPBadRequest", "Unrecognized attribute(s) '%s' (want some of %s)", name,
 				strings.Join(slices.Sorted(maps.Keys(known)), ", "))
-		}
-		needs := fsm.FormatFirst
-		if slices.Contains(networks.AbsentQuotas, name) {
-			needs = fsm.FormatCertificates
-		} else if name == networks.QuotaBalancer {
-			needs = fsm.FormatOwners
-		}
-		if needs > fsm.FormatFirst && !settings.Reached(s.core.Stale(), needs) {
-			return nil, invalidInput("the quota %s can be set after every server is upgraded.", name)
 		}
 		if limits[name] < -1 {
 			return nil, invalidInput("quota limit for %s must be -1 or greater.", name)

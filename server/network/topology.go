@@ -9,7 +9,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -22,14 +21,12 @@ var fallbackCIDRs = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/20"), netip.M
 	netip.MustParsePrefix("192.168.0.0/20")}
 
 // checkDefaultNetwork lets only an external network be the default one.
-func checkDefaultNetwork(rd state.Reader, n *networks.Network, given Given) error {
+func checkDefaultNetwork(n *networks.Network, given Given) error {
 	switch {
 	case !n.IsDefault || !given.Has("is_default"):
 		n.IsDefault = n.IsDefault && n.External
 	case !n.External:
 		return invalidInput("is_default needs router:external")
-	case !settings.Reached(rd, fsm.FormatNetworks):
-		return invalidInput("is_default can be set after every server is upgraded.")
 	}
 	return nil
 }

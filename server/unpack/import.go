@@ -9,20 +9,16 @@ import (
 	"path"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/imagefile"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image"
 )
 
 // WithImports returns options with a new engine, whose web-download unpacks a URL that ends in #unpack or
 // #unpack&checksum=SUM. A task stores the URL, so the server that continues an import does the same.
-func WithImports(o image.Options, current func() state.Reader) image.Options {
+func WithImports(o image.Options) image.Options {
 	o = image.New(nil, o).Options() // with the defaults
-	upgraded := func() bool { return settings.Reached(current(), fsm.FormatLocality) }
-	o.Fetch = fetcher{Fetcher: o.Fetch, maxBytes: o.MaxSize, upgraded: upgraded}
+	o.Fetch = fetcher{Fetcher: o.Fetch, maxBytes: o.MaxSize}
 	o.Imports = image.NewImports(o)
 	return o
 }
@@ -30,7 +26,6 @@ func WithImports(o image.Options, current func() state.Reader) image.Options {
 type fetcher struct {
 	image.Fetcher
 	maxBytes int64
-	upgraded func() bool
 }
 
 // parseOptions reads the end of a URL. It returns nil if that is not meant for this package.
@@ -50,12 +45,8 @@ func parseOptions(address string) (url.Values, error) {
 
 // Check implements image.Fetcher.
 func (f fetcher) Check(address string) error {
-	options, err := parseOptions(address)
-	if err != nil {
+	if _, err := parseOptions(address); err != nil {
 		return err
-	}
-	if options != nil && !f.upgraded() { // an older server would take the task, and ignore its checksum
-		return structs.Errorf(structs.KindConflict, "#unpack needs an upgrade of all servers")
 	}
 	return f.Fetcher.Check(address)
 }

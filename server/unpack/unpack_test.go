@@ -80,13 +80,6 @@ func TestMemberOfAnArchiveIsLimited(t *testing.T) {
 	require.ErrorContains(t, err, "is too large")
 }
 
-func TestUnpackingWaitsForAllServers(t *testing.T) {
-	t.Parallel()
-	f := fetcher{Fetcher: files{"d#top": {}, "d#unpack": {}}, upgraded: func() bool { return false }}
-	require.NoError(t, f.Check("d#top"))
-	require.ErrorContains(t, f.Check("d#unpack"), "upgrade")
-}
-
 func TestImport(t *testing.T) {
 	t.Parallel()
 	disk := make([]byte, maxBytes)

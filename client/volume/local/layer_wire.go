@@ -3,12 +3,9 @@ package local
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"slices"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
@@ -48,58 +45,6 @@ func (d *download) receiveSparse(ctx context.Context, f *os.File, size int64) er
 		}
 		end = e.Offset + e.Length
 	}
-}
-
-// openFor opens the last file of a chain in a form that the sender of a read knows, and notes that in info.
-func (v *vol) openFor(ctx context.Context, r *request, chain []string, info *layerInfo) (*os.File, error) {
-	path := chain[len(chain)-1]
-	known := r.Raw
-	if !isRaw(path) {
-		h, err := readHeader(path)
-		if err != nil {
-			return nil, err
-		}
-		known = r.Subclusters || h.Incompatible&qemuimg.Subclusters == 0
-	}
-	if !known {
-		return v.openAsPlainQcow2(ctx, chain)
-	}
-	info.Raw, info.Sparse = isRaw(path), r.Subclusters
-	return os.Open(path)
-}
-
-// openAsPlainQcow2 returns a copy of the last layer of a chain for a host whose program knows neither raw layers nor
-// subclusters. That host waits no longer than stallTimeout. The file has no name, and must be closed.
-func (v *vol) openAsPlainQcow2(ctx context.Context, chain []string) (*os.File, error) {
-	ctx, cancel := context.WithTimeout(ctx, v.store.stallTimeout()*2/3)
-	defer cancel()
-	below, source := chain[:len(chain)-1], chain[len(chain)-1]
-	size, err := virtualSize(source)
-	if err != nil {
-		return nil, err
-	}
-	dir, remove, err := v.tempDir()
-	if err != nil {
-		return nil, err
-	}
-	defer remove()
-	path := filepath.Join(dir, randomName()+layerSuffix)
-	if err := qemuimg.Create(ctx, path, size); err != nil {
-		return nil, err
-	}
-	if isRaw(source) {
-		err = v.store.fill(ctx, path, qemuimg.Disk{Node: v.store.chain(chain)})
-	} else { // the layers below fill the rest of a cluster that the source has in part
-		err = qemuimg.Commit(ctx, v.store.chain(slices.Concat(below, []string{path, source})), 0)
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return nil, structs.Errorf(structs.KindNotSupported,
-			"volume %s is too large to convert it for a host with an older program: upgrade that host", v.id)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return os.Open(path)
 }
 
 // checkLayer refuses a qcow2 file that others have written, unless it is a plain layer of a disk of a size. It

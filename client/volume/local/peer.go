@@ -63,8 +63,9 @@ type request struct {
 	Limited  bool               `codec:"li,omitempty"` // the pull keeps the limits of rebuilds
 	Freeze   bool               `codec:"fr,omitempty"` // the read includes the top layer
 	Have     []string           `codec:"h,omitempty"`  // the tokens of the reader's layers
-	Raw      bool               `codec:"ra,omitempty"` // the reader knows raw layers
-	// Subclusters says that the reader knows layers with subclusters, and layerInfo.Sparse.
+	// Raw and Subclusters say that the reader knows raw layers, layers with subclusters, and
+	// layerInfo.Sparse. Every read sets both, because a sender of 0.2.0 would convert the layers otherwise.
+	Raw         bool `codec:"ra,omitempty"`
 	Subclusters bool `codec:"sc,omitempty"`
 
 	// stillWanted asks the sender whether it still waits. It is nil for requests of this host.

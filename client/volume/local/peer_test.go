@@ -77,7 +77,9 @@ func TestPeersGetOnlyWhatTheLayoutAllows(t *testing.T) {
 	l.confirmed("c", "b", request{Op: opClose, Settled: true})
 	require.True(t, l.daemon("b", replicaDaemon).Running())
 	l.cluster.AllowRead("c", l.ID)
-	require.Equal(t, "accepted", l.confirmed("c", "a", request{Op: opRead, Generation: g}))
+	require.Equal(t, structs.KindNotSupported.String(), l.confirmed("c", "a", request{Op: opRead, Generation: g}),
+		"a release before 0.2.0")
+	require.Equal(t, "accepted", l.confirmed("c", "a", request{Op: opRead, Generation: g, Subclusters: true}))
 	storetest.Expect(t, disk, 0, 1)
 	require.Equal(t, g, l.Layout().Generation)
 }

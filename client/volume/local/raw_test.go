@@ -2,13 +2,11 @@ package local
 
 import (
 	"encoding/binary"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -133,48 +131,6 @@ func TestQcow2VolumeBecomesRawWhenItMoves(t *testing.T) {
 	g.stop()
 	l.waitForRaw("b")
 	l.checkCopies("", l.model.history())
-}
-
-func TestOlderHostGetsQcow2(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, nil, "a", "b")
-	storetest.Fill(t, l.Attach("a"), 0, 7)
-	answer, conn := l.request("b", "a", request{Op: opRead, Freeze: true, Generation: l.Layout().Generation})
-	require.Nil(t, answer.Err)
-	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
-	data, err := io.ReadAll(io.LimitReader(conn, answer.Layers[0].Length))
-	require.NoError(t, err)
-	path, err := receiveLayer(t, data)
-	require.NoError(t, err)
-	require.NoError(t, qemuIO(path, "read -P 7 0 4096"))
-}
-
-func TestOlderHostGetsNoSubclusters(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, nil, "a", "b")
-	disk := l.Attach("a")
-	onDisk(t, disk, "write -P 1 0 256k")
-	l.Must("", storetest.Snapshot("s"))
-	onDisk(t, disk, "write -P 2 4k 4k")
-	onDisk(t, disk, "write -z 128k 64k")
-	have := []string{l.cluster.Store("a").(labStore).volumes[l.ID].state.get().Frozen[0].Token}
-	answer, conn := l.request("b", "a", request{Op: opRead, Freeze: true, Raw: true, Have: have,
-		Generation: l.Layout().Generation})
-	require.Nil(t, answer.Err)
-	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
-	data, err := io.ReadAll(io.LimitReader(conn, answer.Layers[1].Length))
-	require.NoError(t, err)
-	path, err := receiveLayer(t, data)
-	require.NoError(t, err)
-	h, err := readHeader(path)
-	require.NoError(t, err)
-	require.Equal(t, []any{uint64(0), clusterSize}, []any{h.Incompatible, 1 << h.ClusterBits})
-	for _, command := range []string{"read -P 1 0 4k", "read -P 2 4k 4k", "read -P 1 8k 56k"} {
-		require.NoError(t, qemuIO(path, command), command)
-	}
-	out, err := exec.Command("qemu-io", "-f", "qcow2", "-c", "alloc 64k 64k", "-c", "alloc 128k 64k", path).Output()
-	require.NoError(t, err)
-	require.Regexp(t, `^0/65536 .*\n65536/65536 `, string(out), "it hides what was zeroed, and no more")
 }
 
 func TestReceivedExtentsStayInTheirLayer(t *testing.T) {

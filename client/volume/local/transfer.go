@@ -15,6 +15,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -68,6 +69,10 @@ func (v *vol) read(ctx context.Context, id structs.SnapshotID, freeze bool) (_ [
 
 // sendLayers answers a read with the files that the reader lacks.
 func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) error {
+	if !r.Subclusters {
+		return structs.Errorf(structs.KindNotSupported,
+			"the reading host runs a release that is too old: install %s there first", fsm.PreviousRelease)
+	}
 	layers, done, err := v.read(ctx, r.Snapshot, r.Freeze)
 	if err != nil {
 		return err
@@ -82,7 +87,9 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 	for i, l := range layers {
 		info := layerInfo{Token: l.Token, Snapshot: l.Snapshot}
 		if i >= known {
-			f, err := v.openFor(ctx, r, v.pathsOf(layers[:i+1]), &info)
+			path := v.path(l.File)
+			info.Raw, info.Sparse = isRaw(path), true
+			f, err := os.Open(path)
 			if err != nil {
 				return err
 			}
@@ -90,14 +97,14 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 			if info.Length, err = f.Seek(0, io.SeekEnd); err != nil {
 				return err
 			}
-			files, info.Allocated = append(files, f), diskspace.Allocated(v.path(l.File))
+			files, info.Allocated = append(files, f), diskspace.Allocated(path)
 		}
 		answer.Layers = append(answer.Layers, info)
 	}
 	watchdog := time.AfterFunc(v.store.stallTimeout(), func() { _ = conn.Close() })
 	defer watchdog.Stop()
 	err = send(conn, answer)
-	for i, f := range files {
+	for _, f := range files {
 		sendRange := func(offset, length int64) (err error) {
 			for data := io.NewSectionReader(f, offset, length); length > 0 && err == nil; length -= clusterSize {
 				watchdog.Reset(v.store.stallTimeout())
@@ -105,10 +112,8 @@ func (v *vol) sendLayers(ctx context.Context, r *request, conn io.WriteCloser) e
 			}
 			return err
 		}
-		if info := answer.Layers[known+i]; err == nil && (info.Raw || info.Sparse) {
+		if err == nil {
 			err = sendSparse(conn, f, sendRange)
-		} else if err == nil {
-			err = sendRange(0, info.Length)
 		}
 	}
 	if err != nil {

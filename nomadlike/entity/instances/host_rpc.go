@@ -4,7 +4,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -14,8 +13,8 @@ import (
 type HostRegisterResponse struct {
 	Host       *Host     `codec:"h"`
 	LeaseTTLMS int64     `codec:"ttl"`
-	BeatMS     int64     `codec:"beat"`           // how often to renew the lease
-	Stop       *StopList `codec:"stop,omitempty"` // nil before fsm.FormatTrust
+	BeatMS     int64     `codec:"beat"` // how often to renew the lease
+	Stop       *StopList `codec:"stop,omitempty"`
 	// Launched has the instances that have run on a bare-metal host, and still have it.
 	Launched []string `codec:"run,omitempty"`
 }
@@ -31,9 +30,6 @@ type HostBeat struct {
 	Epoch  uint64         `codec:"e"`
 	// Metrics are in few beats: each costs an entry of the log.
 	Metrics *HostMetrics `codec:"m,omitempty"`
-	Format  fsm.Format   `codec:"f,omitempty"` // see Host.Format
-	// ChecksDropped is set if the last registration had FailedChecks that the cluster did not store.
-	ChecksDropped bool `codec:"cd,omitempty"`
 }
 
 // HostHeartbeatResponse says how long the leases last from the sending of the request, and which

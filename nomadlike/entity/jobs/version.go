@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -101,17 +100,6 @@ func (g *Group) NeedsOfHost() string {
 		return "the results of batch jobs"
 	}
 	return ""
-}
-
-// HostFormat returns the oldest log format whose agents have what NeedsOfHost names, or 0.
-func (g *Group) HostFormat() fsm.Format {
-	switch {
-	case g.Program != nil || len(g.Balancers) > 0:
-		return fsm.FormatOwners
-	case g.NeedsOfHost() != "":
-		return fsm.FormatJobs
-	}
-	return 0
 }
 
 // Template describes the instance of a slot.

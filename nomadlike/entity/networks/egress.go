@@ -146,33 +146,6 @@ func floats(egress []HostEgress, a netip.Addr) bool {
 	})
 }
 
-// NeedsEgress reports whether a network has settings that hosts before fsm.FormatAWS would ignore: a router with
-// Egress, or a subnet with DHCPOptions.
-func NeedsEgress(r state.Reader, id structs.NetworkID) bool {
-	for p := range NetworkInterfaces(r, id) {
-		if v := routerOf(r, p); v != nil && len(v.Egress) > 0 {
-			return true
-		}
-	}
-	for s := range NetworkSubnets(r, id) {
-		if len(s.DHCPOptions) > 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// HasBlackhole reports whether a router drops packets of a network that hosts before fsm.FormatOwners would pass on.
-func HasBlackhole(r state.Reader, id structs.NetworkID) bool {
-	for p := range NetworkInterfaces(r, id) {
-		v := routerOf(r, p)
-		if v != nil && slices.ContainsFunc(v.Blackholes(r), func(b Blackhole) bool { return b.PortID == p.ID }) {
-			return true
-		}
-	}
-	return false
-}
-
 // SetRouting replaces the restrictions and the extra routes of a router, as a part of a command. It writes
 // nothing if they are the same.
 func SetRouting(tx *state.Txn, old *Router, egress []Egress, routes []Route, now structs.Time) error {

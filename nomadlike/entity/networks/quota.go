@@ -27,10 +27,6 @@ var defaultQuotas = map[string]int64{QuotaNetwork: 100, QuotaSubnet: 100, QuotaP
 	QuotaFloatingIP: 50, QuotaGroup: 10, QuotaRule: 100, QuotaShare: 10, QuotaSubnetPool: -1, QuotaTrunk: -1,
 	QuotaBalancer: 10}
 
-// AbsentQuotas are of resources that older servers do not have. Clients set them along with the others. They
-// can be stored from fsm.FormatCertificates on.
-var AbsentQuotas = []string{"rbac_policy", "subnetpool", "trunk"}
-
 // DefaultQuotas returns the limits of projects without limits of their own.
 func DefaultQuotas() map[string]int64 { return maps.Clone(defaultQuotas) }
 
@@ -174,6 +170,6 @@ var QuotaReset = fsm.RegisterOnce(117, "network-quota-reset",
 	})
 
 func quotaNames() []string {
-	return append([]string{QuotaNetwork, QuotaSubnet, QuotaPort, QuotaRouter, QuotaFloatingIP, QuotaGroup, QuotaRule,
-		QuotaBalancer}, AbsentQuotas...)
+	return []string{QuotaNetwork, QuotaSubnet, QuotaPort, QuotaRouter, QuotaFloatingIP, QuotaGroup, QuotaRule,
+		QuotaBalancer, QuotaShare, QuotaSubnetPool, QuotaTrunk}
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/xml"
 	"errors"
 	"net/http"
-	"regexp"
 	"slices"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
@@ -68,9 +67,6 @@ var usualCodes = map[structs.Kind]string{
 	structs.KindNotSupported: "UnsupportedOperation",
 }
 
-// downHost is the part of the state machine's refusal that names a host before fsm.FormatOwners.
-var downHost = regexp.MustCompile(`its host .* is down`)
-
 // translate gives the error of a service its code. The others get theirs from their status.
 func (a *action) translate(err error) error {
 	var e *structs.Error
@@ -82,7 +78,7 @@ func (a *action) translate(err error) error {
 	}
 	if code := cmp.Or(ec2s.CodeOf(err), networkCodes[networks.Reason(e.Reason)], a.codes[e.Kind],
 		usualCodes[e.Kind]); code != "" {
-		return refuse(code, "%s", downHost.ReplaceAllString(e.Message, "its host is down"))
+		return refuse(code, "%s", e.Message)
 	}
 	return err
 }

@@ -84,13 +84,10 @@ func TestRoutesToInterfaces(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "[{192.168.0.0/16 10.0.1.77}]", fmt.Sprint(entity(c, vpcs, s.vpc).Routes))
 	require.Empty(t, c.hostRouter(s.vpc, true).Blackholes)
-	inside := entity(c, interfaces, one).NetworkID
-	require.False(t, networks.HasBlackhole(c.Core.Stale(), inside))
 
 	c.do("DeleteNetworkInterface", "NetworkInterfaceId", one)
 	require.Empty(t, entity(c, vpcs, s.vpc).Routes)
 	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 2)
-	require.True(t, networks.HasBlackhole(c.Core.Stale(), inside))
 	c.do("DeleteRoute", "RouteTableId", main, "DestinationCidrBlock", "192.168.0.0/16")
 	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 1, "only the subnet of the other table")
 }

@@ -299,7 +299,6 @@ func TestNetworkAPIsResourcesAppear(t *testing.T) {
 	c.wantEgress(vpc, "10.7.1.0/24 none")
 	require.Empty(t, c.hostRouter(vpc, true).FloatingIPs)
 	require.Nil(t, c.hostRouter(vpc, false).External)
-	require.True(t, networks.NeedsEgress(c.Core.Stale(), s.NetworkID))
 }
 
 // everything makes one resource of each kind, with tags, and returns their ids by prefix.

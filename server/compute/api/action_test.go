@@ -70,7 +70,7 @@ func TestActions(t *testing.T) {
 		}
 	}
 	for _, op := range collectOperations(c, id) {
-		if len(op.Args.SealedSecret) > 0 {
+		if op.Args.Secret != "" {
 			t.Errorf("the password of a finished %s is kept", op.Kind)
 		}
 	}

@@ -8,9 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/hardware"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -190,11 +188,4 @@ func TestEncryptedImageNeedsAPlaceForItsKey(t *testing.T) {
 
 	c.Core.Write(func(tx *state.Txn) { volumes.SetInstanceKey(tx, structs.InstanceID(id), nil) })
 	c.says(409, "could not be unshelved", "alice", "2.104", "POST", action, `{"shelve": null}`)
-
-	c.Core.Write(func(tx *state.Txn) {
-		s := *settings.GetClusterSettings(tx)
-		s.Format = fsm.FormatLocality
-		settings.PutClusterSettings(tx, &s)
-	})
-	c.says(409, "until every server is upgraded", "alice", "2.104", "POST", action, `{"createImage": {"name": "i"}}`)
 }

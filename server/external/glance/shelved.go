@@ -11,8 +11,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -54,7 +52,7 @@ func (c *Client) CheckImage(ctx context.Context, id structs.ImageID) error {
 // it returns the error of the last one, so that the status keeps showing an image that is gone.
 func (k *Keeper) guardShelved(ctx context.Context, rd state.Reader) error {
 	now := k.client.now()
-	if now < k.nextGuard || !settings.Reached(rd, fsm.FormatVersions) { // an older leader lifts no protection
+	if now < k.nextGuard {
 		return k.guardErr
 	}
 	k.nextGuard, k.guardErr = now.Add(guardPeriod), nil

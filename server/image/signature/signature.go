@@ -17,8 +17,6 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -56,8 +54,7 @@ func (v *Verifier) Verify(ctx context.Context, project structs.ProjectID, img *i
 			missing = append(missing, name)
 		}
 	}
-	// While the servers are upgraded, no certificate can be stored.
-	if len(trusted) == 0 && (len(missing) == 4 || !settings.Reached(v.core.Stale(), fsm.FormatCertificates)) {
+	if len(trusted) == 0 && len(missing) == 4 {
 		return nil
 	}
 	refuse := func(err error) error {

@@ -18,7 +18,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
@@ -76,7 +75,7 @@ func newCloud(t testing.TB) *cloud {
 // host registers a host whose agent can carry VXLAN networks and the physical network physnet1.
 func (c *cloud) host(name string) *instances.Host {
 	c.t.Helper()
-	h := c.core.AddHostOfFormat(name, fsm.FormatCurrent)
+	h := c.core.AddHost(name)
 	require.NoError(c.t, fsmtest.Propose(c.core, networks.AgentRegister, &networks.AgentRegisterRequest{
 		Agent: networks.Agent{HostID: h.ID, Host: name, Zone: h.Zone, Tunnel: netip.MustParseAddr("192.0.2.1"),
 			Physical: []string{"physnet1"}, StartedAt: structs.TimeOf(time.Now())}}))

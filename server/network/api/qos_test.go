@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/network"
@@ -91,24 +90,23 @@ func follow(t *testing.T, view *networks.HostView, m *networks.ViewMessage) *net
 	return view.Apply(&change)
 }
 
-func TestOlderHostsRefuseRestrictions(t *testing.T) {
+func TestHostsWithOnlySwitchesRefuseRestrictions(t *testing.T) {
 	t.Parallel()
 	c := newCloud(t)
-	h := c.core.AddHostOfFormat("old", fsm.FormatNetworks-1)
+	h := c.core.AddHost("switches")
 	require.NoError(t, fsmtest.Propose(c.core, networks.AgentRegister, &networks.AgentRegisterRequest{
-		Agent: networks.Agent{HostID: h.ID, Host: h.Name}}))
+		Agent: networks.Agent{HostID: h.ID, Host: h.Name,
+			Missing: map[networks.NetworkType]string{networks.TypeLocal: "no bridges"}}}))
 	n, _ := c.network(admin, "blue")
-	public, _ := c.external()
-	port := c.make(admin, "port", `"binding:host_id": "old", "network_id": "`+n+`"`)
+	port := c.make(admin, "port", `"binding:host_id": "switches", "network_id": "`+n+`"`)
 	policy := c.post(admin, "/qos/policies", `{"policy": {}}`).want(201).json("policy")["id"].(string)
-	for kind, id := range map[string]string{"port": port, "network": n,
-		"floatingip": c.make(admin, "floatingip", `"floating_network_id": "`+public+`"`)} {
+	for kind, id := range map[string]string{"port": port, "network": n} {
 		c.put(admin, "/"+kind+"s/"+id, `{"`+kind+`": {"qos_policy_id": "`+policy+`"}}`).
 			refused(409, "NotSupportedByHost")
 	}
 	_, err := network.PutProviderRule(t.Context(), c.core,
 		networks.ProviderRule{Name: "tcp", Drop: networks.Drop{Protocol: "tcp"}})
-	require.ErrorContains(t, err, "host old cannot enforce provider rules")
+	require.ErrorContains(t, err, "host switches cannot enforce provider rules")
 }
 
 func TestMemberCannotLiftAPrivatePolicy(t *testing.T) {

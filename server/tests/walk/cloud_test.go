@@ -36,7 +36,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes/volumestest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/federation"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rootkey"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -180,7 +179,7 @@ func (c *cloud) addMachines() {
 			return []volumes.Manageable{{Name: "found", SizeGiB: 1}}, nil
 		}}
 	for i := range 3 {
-		h := c.core.AddHostOfFormat(fmt.Sprint(hostName, i), fsm.FormatCurrent)
+		h := c.core.AddHost(fmt.Sprint(hostName, i))
 		_, err := networks.AgentRegister.Propose(c.t.Context(), c.core, &networks.AgentRegisterRequest{
 			Agent: networks.Agent{HostID: h.ID, Host: h.Name, Tunnel: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})}})
 		require.NoError(c.t, err)

@@ -21,15 +21,17 @@ func TestUpgradeChecks(t *testing.T) {
 			f.format, f.peers = uint32(fsm.FormatPrevious-1), slices.Repeat([]api.Peer{{Voter: true, Health: "ok"}}, 3)
 		},
 		"release failure, host formats warning": func(f *upgradeFacts) { f.hosts[0].Format = 0 },
-		"log format failure":                    func(f *upgradeFacts) { f.format, f.hosts[0].Format = format+1, format+1 },
-		"server health failure":                 func(f *upgradeFacts) { f.peers[1].Health = "unreachable" },
-		"quorum warning":                        func(f *upgradeFacts) { f.peers[1].Voter = false },
-		"server formats warning":                func(f *upgradeFacts) { f.peers[1].Format++ },
-		"image copies warning":                  func(f *upgradeFacts) { f.peers[1].Images = "copying" },
-		"host health warning":                   func(f *upgradeFacts) { f.hosts[0].Status = "down" },
-		"host formats warning":                  func(f *upgradeFacts) { f.hosts[0].Format-- },
-		"versions warning":                      func(f *upgradeFacts) { f.hosts[0].AgentVersion = "0" },
-		"operations warning":                    func(f *upgradeFacts) { f.operations = make([]api.Operation, 9) },
+		"log format failure": func(f *upgradeFacts) {
+			f.format, f.hosts[0].Format = format+1, format+1
+		},
+		"server health failure":  func(f *upgradeFacts) { f.peers[1].Health = "unreachable" },
+		"quorum warning":         func(f *upgradeFacts) { f.peers[1].Voter = false },
+		"server formats warning": func(f *upgradeFacts) { f.peers[1].Format++ },
+		"image copies warning":   func(f *upgradeFacts) { f.peers[1].Images = "copying" },
+		"host health warning":    func(f *upgradeFacts) { f.hosts[0].Status = "down" },
+		"host formats warning":   func(f *upgradeFacts) { f.hosts[0].Format-- },
+		"versions warning":       func(f *upgradeFacts) { f.hosts[0].AgentVersion = "0" },
+		"operations warning":     func(f *upgradeFacts) { f.operations = make([]api.Operation, 9) },
 	} {
 		f := upgradeFacts{format: format,
 			peers:   slices.Repeat([]api.Peer{{Voter: true, Health: "ok", Format: format, Images: "complete"}}, 3),

@@ -26,7 +26,7 @@ var batchApply = RegisterOnce(batchType, "batch", func(tx *state.Txn, r *BatchRe
 		}
 	}
 	return None{}, nil
-}).Since(FormatAWS)
+})
 
 // Batch makes one change out of the commands of functions that know nothing of each other. With the
 // context of a batch, a command is applied to a private copy of the state, which Source.Read returns,

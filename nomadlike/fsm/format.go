@@ -13,7 +13,7 @@ import (
 type Format uint32
 
 const (
-	// FormatFirst is the format of servers that do not publish one.
+	// FormatFirst is the format of a state without settings.
 	FormatFirst Format = 1
 	// FormatTrust adds fencing, join tokens, encrypted secrets, state checks and restores.
 	FormatTrust Format = 2
@@ -61,20 +61,21 @@ const (
 // PreviousRelease is the oldest release whose agents work together with this program.
 const PreviousRelease = "0.2.0"
 
-// typeFormats has the formats that introduced the types which FormatFirst lacks.
+// typeFormats has the formats that introduced the types which FormatPrevious lacks.
 var typeFormats = map[Type]Format{}
 
-// Since records the format that introduced a command. It must be called with Register.
+// Since records the format that introduced a command after FormatPrevious. It must be called with Register.
 func (c Command[Req, Resp]) Since(f Format) Command[Req, Resp] {
 	typeFormats[c.Type] = f
 	return c
 }
 
-// TypeFormat returns the format that introduced a command.
+// TypeFormat returns the format that introduced a command, or FormatFirst for one without Since.
 func TypeFormat(t Type) Format { return max(typeFormats[t], FormatFirst) }
 
-// FieldFormat returns the format that introduced a field, from its tag `since:"2"`. With
-// `since:"2,drop"` the command is also useful without the field.
+// FieldFormat returns the format that introduced a field, from its tag `since:"19"`. With
+// `since:"19,drop"` the command is also useful without the field. Fields that FormatPrevious has need
+// no tag.
 func FieldFormat(field reflect.StructField) (f Format, drop bool) {
 	number, drop := strings.CutSuffix(field.Tag.Get("since"), ",drop")
 	n, _ := strconv.ParseUint(number, 10, 32)

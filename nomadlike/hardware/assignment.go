@@ -30,7 +30,7 @@ type AssignedDevice struct {
 	Address      string `codec:"a"`
 	Parent       string `codec:"p,omitempty"`
 	MediatedType string `codec:"m,omitempty"`
-	PortID       string `codec:"port,omitempty" since:"15"` // of the network port that a virtual function serves
+	PortID       string `codec:"port,omitempty"` // of the network port that a virtual function serves
 }
 
 // FunctionOf returns the address of the virtual function of a port, or "". a may be nil.

@@ -49,7 +49,7 @@ type Device struct {
 	MediatedType string `codec:"m,omitempty"`
 	Slots        int    `codec:"n,omitempty"`
 	// Physical is the physical network of a virtual function that ports may use, or "".
-	Physical string `codec:"phys,omitempty" since:"15,drop"`
+	Physical string `codec:"phys,omitempty"`
 }
 
 // Dedicated returns the dedicated processors of the cell.
@@ -176,7 +176,7 @@ type Selector struct {
 	Type    string `codec:"t,omitempty"` // pci, pf or vf
 	Policy  string `codec:"n,omitempty"` // NUMA policy of an alias; "" is legacy
 	// Physical is a physical network. In an Offer it does not select devices, but says where they lead.
-	Physical string `codec:"phys,omitempty" since:"15"`
+	Physical string `codec:"phys,omitempty"`
 }
 
 const numaPolicies = "required preferred legacy socket"

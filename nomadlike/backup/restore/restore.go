@@ -48,7 +48,7 @@ var partTable = state.NewTable("restore_parts", func(p *part) []string {
 var stage = fsm.Register(171, "restore-stage", func(tx *state.Txn, p *part) (fsm.None, error) {
 	partTable.Put(tx, p)
 	return fsm.None{}, nil
-}).Since(fsm.FormatTrust)
+})
 
 // Stage sends a snapshot to all servers, for Commit or Abort.
 func Stage(ctx context.Context, p fsm.Proposer, id string, snapshot []byte) error {
@@ -74,7 +74,7 @@ var Abort = fsm.Register(172, "restore-abort", func(tx *state.Txn, r *Request) (
 		partTable.Delete(tx, p.RestoreID, state.Ascending(p.Number))
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatTrust)
+})
 
 // Commit replaces the state with a staged snapshot. The cluster keeps its format. The result is
 // KindInvalid if the snapshot is incomplete, damaged or of a newer format.
@@ -84,7 +84,7 @@ var Commit = fsm.RegisterOnce(173, "restore-commit", func(tx *state.Txn, r *Requ
 		parts = append(parts, bytes.NewReader(p.Data))
 	}
 	return replace(tx, r.ID, io.MultiReader(parts...))
-}).Since(fsm.FormatTrust)
+})
 
 // Recovered treats the present state as a restored one. The survivor of a lost quorum may lack
 // changes, and would use their indexes again.
@@ -94,7 +94,7 @@ var Recovered = fsm.RegisterOnce(179, "restore-recovered", func(tx *state.Txn, _
 		return fsm.None{}, err
 	}
 	return replace(tx, "recovery", &own)
-}).Since(fsm.FormatTrust)
+})
 
 func replace(tx *state.Txn, id string, snapshot io.Reader) (fsm.None, error) {
 	saved := state.NewStore()

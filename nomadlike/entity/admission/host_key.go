@@ -156,7 +156,7 @@ var Join = fsm.RegisterOnce(202, "join", func(tx *state.Txn, j *JoinRequest) (fs
 		hostKeyTable.Put(tx, &HostKey{HostID: h.ID, Name: h.Name, Key: j.Key, TokenID: j.TokenID})
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatTrust)
+})
 
 // PeerRequest asks a server whether another host may have the disks or the image that it requests
 // from the caller. A refusal is KindForbidden.

@@ -59,7 +59,7 @@ var TokenCreate = fsm.RegisterOnce(200, "join-token-create", func(tx *state.Txn,
 	}
 	tokenTable.Put(tx, t)
 	return fsm.None{}, nil
-}).Since(fsm.FormatTrust)
+})
 
 // TokenRevoke removes a token.
 var TokenRevoke = fsm.RegisterOnce(201, "join-token-revoke",
@@ -73,4 +73,4 @@ var TokenRevoke = fsm.RegisterOnce(201, "join-token-revoke",
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatTrust)
+	})

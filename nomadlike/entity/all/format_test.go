@@ -48,7 +48,7 @@ func shape(t reflect.Type, f fsm.Format, outer []reflect.Type) string {
 // must apply a log alike. CONTRIBUTING.md says how to add a format.
 func TestFormatsAreFrozen(t *testing.T) {
 	t.Parallel()
-	for f := fsm.FormatFirst; f <= fsm.FormatCurrent; f++ {
+	for f := fsm.FormatPrevious; f <= fsm.FormatCurrent; f++ {
 		var got []byte
 		for _, typ := range fsm.Types() {
 			if fsm.TypeFormat(typ) <= f {

@@ -104,7 +104,7 @@ var Issue = fsm.RegisterOnce(680, "authority-issue", func(tx *state.Txn, r *Issu
 			CreatedAt: c.CreatedAt})
 	}
 	return none, err
-}).Since(fsm.FormatNetworks)
+})
 
 func forget(tx *state.Txn, c *Certificate) {
 	certificateTable.Delete(tx, string(c.ProjectID), c.ID)
@@ -133,7 +133,7 @@ var Revoke = fsm.RegisterOnce(681, "authority-revoke", func(tx *state.Txn, r *Re
 	certificateTable.Put(tx, &c)
 	images.RemoveCertificate(tx, c.ProjectID, c.ID)
 	return fsm.None{}, nil
-}).Since(fsm.FormatNetworks)
+})
 
 // ProjectRequest names a project.
 type ProjectRequest struct {
@@ -148,7 +148,7 @@ var Delete = fsm.RegisterOnce(682, "authority-delete", func(tx *state.Txn, r *Pr
 	}
 	remove(tx, r.ProjectID)
 	return fsm.None{}, nil
-}).Since(fsm.FormatNetworks)
+})
 
 func remove(tx *state.Txn, p structs.ProjectID) {
 	for _, c := range slices.Collect(Certificates(tx, p)) {

@@ -40,7 +40,7 @@ var VPNPut = fsm.RegisterOnce(683, "vpn-put", func(tx *state.Txn, v *VPN) (fsm.N
 	}
 	vpnTable.Put(tx, v)
 	return fsm.None{}, nil
-}).Since(fsm.FormatNetworks)
+})
 
 // VPNDelete removes the record of a project's VPN, if that has the InstanceID.
 var VPNDelete = fsm.Register(684, "vpn-delete", func(tx *state.Txn, v *VPN) (fsm.None, error) {
@@ -48,4 +48,4 @@ var VPNDelete = fsm.Register(684, "vpn-delete", func(tx *state.Txn, v *VPN) (fsm
 		vpnTable.Delete(tx, string(v.ProjectID))
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatNetworks)
+})

@@ -271,7 +271,7 @@ var Refuse = fsm.RegisterOnce(981, "backup-refuse", func(tx *state.Txn, b *Backu
 	backupTable.Put(tx, b)
 	dropEarlierFailures(tx, b)
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // Discard begins to delete a backup. With forget it removes only the record. It is KindConflict for a backup
 // that is being made, or that is in a read-only target.
@@ -332,7 +332,7 @@ var Scan = fsm.RegisterOnce(982, "backup-scan", func(tx *state.Txn, r *ScanReque
 		}
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // NeedsManifest reports whether a manifest with the record's id changes the record. b may be nil.
 func (b *Backup) NeedsManifest() bool {

@@ -209,7 +209,7 @@ type UpkeepRequest struct {
 var Upkeep = fsm.RegisterOnce(984, "backup-upkeep", func(tx *state.Txn, r *UpkeepRequest) (fsm.None, error) {
 	editFolder(tx, r.Key, func(f *Folder) { f.PruneHeld, f.Verify = false, f.Verify || r.Verify })
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // PrunedRequest names the backups that a prune has removed.
 type PrunedRequest struct {
@@ -227,7 +227,7 @@ var Pruned = fsm.RegisterOnce(985, "backup-pruned", func(tx *state.Txn, r *Prune
 		}
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // damagedCause is the Cause of a damaged backup.
 const damagedCause = "a part of it is missing or corrupt"
@@ -261,4 +261,4 @@ var Verified = fsm.RegisterOnce(986, "backup-verified", func(tx *state.Txn, r *V
 		backupTable.Put(tx, &b)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})

@@ -128,7 +128,7 @@ var PolicySet = fsm.RegisterOnce(987, "backup-policy-set", func(tx *state.Txn, r
 	}
 	policyTable.Put(tx, p)
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // deletePolicy also removes the policy's refusals, which no later run would replace.
 func deletePolicy(tx *state.Txn, id string) {

@@ -35,4 +35,4 @@ func Last(r state.Reader, notAfter structs.Time) (at structs.Time) {
 var Record = fsm.RegisterOnce(900, "state-backup-record", func(tx *state.Txn, s *Saved) (fsm.None, error) {
 	savedTable.Put(tx, s)
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})

@@ -39,7 +39,7 @@ var DateHistory = fsm.Register(989, "backup-date-history", func(tx *state.Txn, w
 	w.Offset, w.Since = state.IndexOffset(tx), max(w.Since, prior+1) // the clock may be behind
 	writerTable.Put(tx, w)
 	return w.Since, nil
-}).Since(fsm.FormatOwners)
+})
 
 // AwaitsTakeOver reports whether the state was restored, and no operator has said since that this is the real
 // cloud. It may be a copy for practice, so it only reads its targets, and deletes nothing in image buckets and shared

@@ -57,7 +57,7 @@ var TokenUse = fsm.RegisterOnce(502, "ec2-client-token", func(tx *state.Txn, t *
 		tokenTable.Delete(tx, tokenTable.First(tx, "project", string(t.ProjectID)).id()...)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // DropClientTokens removes the client tokens of a project.
 func DropClientTokens(tx *state.Txn, p structs.ProjectID) {

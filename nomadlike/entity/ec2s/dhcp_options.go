@@ -109,7 +109,7 @@ var DHCPOptionsCreate = fsm.RegisterOnce(523, "ec2-dhcp-options-create",
 		}
 		dhcpTable.Put(tx, o)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})
 
 // DHCPOptionsDelete removes the set with the ID of its request. One that a VPC has is DependencyViolation.
 var DHCPOptionsDelete = fsm.RegisterOnce(524, "ec2-dhcp-options-delete",
@@ -125,4 +125,4 @@ var DHCPOptionsDelete = fsm.RegisterOnce(524, "ec2-dhcp-options-delete",
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

@@ -63,4 +63,4 @@ var ImageSet = fsm.RegisterOnce(533, "ec2-image", func(tx *state.Txn, i *Image) 
 		}
 	}
 	return imageTable.set(tx, i)
-}).Since(fsm.FormatAWS)
+})

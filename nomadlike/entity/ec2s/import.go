@@ -63,7 +63,7 @@ var ImportWrite = fsm.RegisterOnce(570, "ec2-import", func(tx *state.Txn, r *Imp
 		importTable.Put(tx, &r.Import)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // BundleKey decrypts the keys of bundles, and nothing else. A cluster has at most one.
 type BundleKey struct {
@@ -83,4 +83,4 @@ var BundleKeyCreate = fsm.Register(571, "ec2-bundle-key", func(tx *state.Txn, k 
 		bundleKeyTable.Put(tx, k)
 	}
 	return GetBundleKey(tx).Certificate, nil
-}).Since(fsm.FormatAWS)
+})

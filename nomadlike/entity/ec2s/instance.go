@@ -38,7 +38,7 @@ type Launch struct {
 	ID          structs.InstanceID `codec:"id"`
 	ImageID     structs.ImageID    `codec:"img"`
 	ClientToken string             `codec:"t,omitempty"`
-	Monitoring  bool               `codec:"mon,omitempty" since:"18"`
+	Monitoring  bool               `codec:"mon,omitempty"`
 }
 
 var launchTable = newSideTable("ec2_launches", "instances", func(l *Launch) string { return string(l.ID) })
@@ -49,7 +49,7 @@ func GetLaunch(r state.Reader, id structs.InstanceID) *Launch {
 }
 
 // LaunchSet stores a Launch.
-var LaunchSet = fsm.RegisterOnce(529, "ec2-launch", launchTable.set).Since(fsm.FormatAWS)
+var LaunchSet = fsm.RegisterOnce(529, "ec2-launch", launchTable.set)
 
 // ImageOf returns the image of an instance, also of one that boots from a volume, or "".
 func ImageOf(r state.Reader, ins *instances.Instance) structs.ImageID {
@@ -78,4 +78,4 @@ var PlacementGroupCheck = fsm.RegisterOnce(530, "ec2-placement-group",
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

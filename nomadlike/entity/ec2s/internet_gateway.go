@@ -102,7 +102,7 @@ func addGateway(tx *state.Txn, g *Gateway) error {
 var GatewayCreate = fsm.RegisterOnce(510, "ec2-gateway-create",
 	func(tx *state.Txn, r *GatewayRequest) (fsm.None, error) {
 		return fsm.None{}, addGateway(tx, &Gateway{ID: r.Gateway.ID, ProjectID: r.Gateway.ProjectID})
-	}).Since(fsm.FormatAWS)
+	})
 
 // GatewayAttach attaches a gateway to its VPCID, and gives the running instances there their public addresses.
 var GatewayAttach = fsm.RegisterOnce(511, "ec2-gateway-attach",
@@ -119,7 +119,7 @@ var GatewayAttach = fsm.RegisterOnce(511, "ec2-gateway-attach",
 		}
 		giveAddressesIn(tx, g.VPCID, r.Now)
 		return fsm.None{}, applyTables(tx, g.VPCID, r.Now)
-	}).Since(fsm.FormatAWS)
+	})
 
 // GatewayDetach detaches a gateway from its VPCID.
 var GatewayDetach = fsm.RegisterOnce(512, "ec2-gateway-detach",
@@ -130,7 +130,7 @@ var GatewayDetach = fsm.RegisterOnce(512, "ec2-gateway-detach",
 		}
 		detachGateways(tx, r.Gateway.VPCID)
 		return fsm.None{}, applyTables(tx, r.Gateway.VPCID, r.Now)
-	}).Since(fsm.FormatAWS)
+	})
 
 // GatewayDelete removes a gateway. One that is attached is DependencyViolation.
 var GatewayDelete = fsm.RegisterOnce(513, "ec2-gateway-delete",
@@ -145,4 +145,4 @@ var GatewayDelete = fsm.RegisterOnce(513, "ec2-gateway-delete",
 		}
 		reapplyTables(tx, g.VPCID)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

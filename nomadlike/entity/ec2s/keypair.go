@@ -36,4 +36,4 @@ var KeyDigestSet = fsm.RegisterOnce(503, "ec2-key-digest", func(tx *state.Txn, d
 	}
 	digestTable.Put(tx, d)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})

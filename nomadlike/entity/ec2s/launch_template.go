@@ -111,7 +111,7 @@ func deleteTemplate(tx *state.Txn, id string) {
 var errTemplateChanged = structs.Changedf("Another request has changed the launch template.")
 
 // TemplateAdd adds a version to a launch template.
-var TemplateAdd = fsm.RegisterOnce(534, "ec2-template-add", addVersion).Since(fsm.FormatAWS)
+var TemplateAdd = fsm.RegisterOnce(534, "ec2-template-add", addVersion)
 
 func addVersion(tx *state.Txn, r *TemplateAddRequest) (fsm.None, error) {
 	v := &r.Version
@@ -158,4 +158,4 @@ var TemplateChange = fsm.RegisterOnce(535, "ec2-template-change",
 		}
 		templateTable.Put(tx, &t)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

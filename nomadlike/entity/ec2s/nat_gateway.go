@@ -42,4 +42,4 @@ var NATCreate = fsm.RegisterOnce(518, "ec2-nat-gateway", func(tx *state.Txn, n *
 	}
 	natTable.Put(tx, n)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})

@@ -145,7 +145,7 @@ var ACLChange = fsm.RegisterOnce(536, "ec2-network-acl", func(tx *state.Txn, r *
 		return fsm.None{}, err
 	}
 	return fsm.None{}, applyTables(tx, v.ID, r.Now)
-}).Since(fsm.FormatVersions)
+})
 
 func (r *ACLRequest) edit(entries []ACLEntry) ([]ACLEntry, error) {
 	same := func(e ACLEntry) bool { return e.Number == r.Entry.Number && e.Egress == r.Entry.Egress }

@@ -41,4 +41,4 @@ var InterfaceChange = fsm.RegisterOnce(521, "ec2-interface",
 		p.OfInstance, p.Order = *cmp.Or(r.OfInstance, &p.OfInstance), *cmp.Or(r.Order, &p.Order)
 		_, err := networks.UpdatePort(tx, &networks.PortUpdateRequest{Port: *p, Now: r.Now})
 		return fsm.None{}, err
-	}).Since(fsm.FormatAWS)
+	})

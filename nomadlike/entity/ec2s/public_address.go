@@ -192,4 +192,4 @@ var PublicAddressGive = fsm.RegisterOnce(522, "ec2-public-address",
 			err = Refuse(structs.KindQuota, "AddressLimitExceeded", "The instance cannot get a public address: %s", err)
 		}
 		return fsm.None{}, err
-	}).Since(fsm.FormatAWS)
+	})

@@ -289,7 +289,7 @@ var TableCreate = fsm.RegisterOnce(514, "ec2-route-table-create",
 		}
 		tableTable.Put(tx, &RouteTable{ID: r.ID, ProjectID: v.ProjectID, VPCID: v.ID})
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})
 
 // TableDelete removes a route table.
 var TableDelete = fsm.RegisterOnce(515, "ec2-route-table-delete",
@@ -304,7 +304,7 @@ var TableDelete = fsm.RegisterOnce(515, "ec2-route-table-delete",
 		}
 		dropTable(tx, t)
 		return fsm.None{}, applyTables(tx, v.ID, r.Now)
-	}).Since(fsm.FormatAWS)
+	})
 
 // TableAssociate changes the route table of a subnet, or the main one.
 var TableAssociate = fsm.RegisterOnce(516, "ec2-route-table-associate",
@@ -337,7 +337,7 @@ var TableAssociate = fsm.RegisterOnce(516, "ec2-route-table-associate",
 			reapplyTables(tx, old.VPCID)
 		}
 		return fsm.None{}, applyTables(tx, v.ID, r.Now)
-	}).Since(fsm.FormatAWS)
+	})
 
 // maxTableRoutes bounds the routes of a table, including those that lead nowhere.
 const maxTableRoutes = 50
@@ -372,7 +372,7 @@ var RouteChange = fsm.RegisterOnce(517, "ec2-route", func(tx *state.Txn, r *Rout
 		err = checkRoute(tx, v, r.Route)
 	}
 	return fsm.None{}, cmp.Or(err, applyTables(tx, v.ID, r.Now))
-}).Since(fsm.FormatAWS)
+})
 
 // checkRoute refuses a route that was just stored, if the router cannot do what it says.
 func checkRoute(r state.Reader, v *VPC, route Route) error {

@@ -81,7 +81,7 @@ var GroupJoin = fsm.RegisterOnce(519, "ec2-security-group", func(tx *state.Txn, 
 	}
 	groupTable.Put(tx, r)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // FirstPortSet stores the first port of a rule, if the rule itself has another.
 var FirstPortSet = fsm.RegisterOnce(520, "ec2-first-port", func(tx *state.Txn, p *FirstPort) (fsm.None, error) {
@@ -90,4 +90,4 @@ var FirstPortSet = fsm.RegisterOnce(520, "ec2-first-port", func(tx *state.Txn, p
 		firstPortTable.Put(tx, p)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})

@@ -109,7 +109,7 @@ var SubnetJoin = fsm.RegisterOnce(508, "ec2-subnet-join", func(tx *state.Txn, r 
 		o.applyTo(tx, s, r.Now)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // SubnetChange changes the attributes of a subnet.
 var SubnetChange = fsm.RegisterOnce(509, "ec2-subnet-change",
@@ -126,4 +126,4 @@ var SubnetChange = fsm.RegisterOnce(509, "ec2-subnet-change",
 		}
 		subnetTable.Put(tx, &record)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

@@ -99,4 +99,4 @@ var Tag = fsm.RegisterOnce(501, "ec2-tag", func(tx *state.Txn, r *TagRequest) (f
 		tagTable.Put(tx, &Tags{Resource: r.Resource, ProjectID: r.ProjectID, Values: values})
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})

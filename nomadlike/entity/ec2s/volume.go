@@ -45,7 +45,7 @@ func GetVolume(r state.Reader, id structs.VolumeID) *Volume {
 }
 
 // VolumeSet stores a Volume.
-var VolumeSet = fsm.RegisterOnce(531, "ec2-volume", volumeTable.set).Since(fsm.FormatAWS)
+var VolumeSet = fsm.RegisterOnce(531, "ec2-volume", volumeTable.set)
 
 // DeviceName returns the name of an attachment's device.
 func DeviceName(r state.Reader, a *volumes.Attachment) string {
@@ -65,4 +65,4 @@ var DeviceSet = fsm.RegisterOnce(532, "ec2-device", func(tx *state.Txn, d *Devic
 		}
 	}
 	return deviceTable.set(tx, d)
-}).Since(fsm.FormatAWS)
+})

@@ -222,7 +222,7 @@ var VPCCreate = fsm.RegisterOnce(506, "ec2-vpc-create", func(tx *state.Txn, r *V
 		groupTable.Put(tx, &Group{ID: v.GroupID, VPCID: v.ID})
 	}
 	return fsm.None{}, applyTables(tx, v.ID, r.Now)
-}).Since(fsm.FormatAWS)
+})
 
 // VPCChange changes a VPC.
 var VPCChange = fsm.RegisterOnce(507, "ec2-vpc-change", func(tx *state.Txn, r *VPCChangeRequest) (fsm.None, error) {
@@ -244,7 +244,7 @@ var VPCChange = fsm.RegisterOnce(507, "ec2-vpc-change", func(tx *state.Txn, r *V
 	}
 	vpcTable.Put(tx, v)
 	return fsm.None{}, err
-}).Since(fsm.FormatAWS)
+})
 
 func (v *VPC) addBlock(r state.Reader, block netip.Prefix) error {
 	switch v.Blocks = BlocksOf(r, v); {

@@ -52,4 +52,4 @@ var DomainConfigWrite = fsm.RegisterOnce(275, "domain-config-write",
 			domainConfigTable.Put(tx, &r.Config)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatPlacement)
+	})

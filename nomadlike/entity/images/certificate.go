@@ -77,7 +77,7 @@ var CertificateCreate = fsm.RegisterOnce(420, "certificate-create",
 			return nil, err
 		}
 		return &r.Certificate, nil
-	}).Since(fsm.FormatCertificates)
+	})
 
 // CertificateDelete removes a certificate.
 var CertificateDelete = fsm.RegisterOnce(421, "certificate-delete",
@@ -86,7 +86,7 @@ var CertificateDelete = fsm.RegisterOnce(421, "certificate-delete",
 			return fsm.None{}, NoCertificate(r.ID)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatCertificates)
+	})
 
 func init() {
 	identities.OnProjectPurge(func(tx *state.Txn, p structs.ProjectID) {

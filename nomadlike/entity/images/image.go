@@ -55,10 +55,10 @@ type Image struct {
 	CreatedAt structs.Time `codec:"created"`
 	UpdatedAt structs.Time `codec:"updated"`
 	// the rbd:// URLs of an external image
-	RBDLocations []string `codec:"rbd,omitempty" since:"15,drop"`
+	RBDLocations []string `codec:"rbd,omitempty"`
 	// Encrypted says that a host has written the data from an encrypted root disk, with the key that Key returns.
 	// It is no property, so that users cannot change it.
-	Encrypted bool `codec:"enc,omitempty" since:"18"`
+	Encrypted bool `codec:"enc,omitempty"`
 }
 
 // HasData reports whether the image's bytes are stored.
@@ -95,7 +95,7 @@ type ImageFinishRequest struct {
 	Servers     []structs.ServerID `codec:"srv"`
 	Now         structs.Time       `codec:"now"`
 	// Stores have the bytes in place of the servers.
-	Stores []string `codec:"st,omitempty" since:"5"`
+	Stores []string `codec:"st,omitempty"`
 }
 
 // ImageCreateRequest makes an image: KindConflict when there is one with its id, KindTooLarge when

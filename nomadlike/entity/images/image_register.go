@@ -34,4 +34,4 @@ var ImageRegister = fsm.RegisterOnce(528, "image-register",
 			PutImageWithKey(tx, i, Key(tx, r.Source))
 		}
 		return fsm.None{}, err
-	}).Since(fsm.FormatAWS)
+	})

@@ -60,9 +60,9 @@ type ImageTask struct {
 	ExpiresAt   structs.Time        `codec:"expires,omitempty"` // when the record of an ended task goes
 	ExpireAfter int64               `codec:"ttl"`               // nanoseconds from its end
 	// Object, if set, is where a download gets the data instead of URI.
-	Object *ObjectSource `codec:"obj,omitempty" since:"12"`
+	Object *ObjectSource `codec:"obj,omitempty"`
 	// Source is where ImportRegion gets the data.
-	Source *RegionSource `codec:"src,omitempty" since:"14"`
+	Source *RegionSource `codec:"src,omitempty"`
 }
 
 // RegionSource is data whose download another region has authorized.

@@ -90,7 +90,7 @@ var AgentBuildCreate = fsm.RegisterOnce(850, "agent-build-create",
 		all.Builds = append(all.Builds, *r)
 		agentBuildTable.Put(tx, all)
 		return r, nil
-	}).Since(fsm.FormatRemaining)
+	})
 
 // AgentBuildUpdate sets Version, URL and MD5 of the build with the request's ID.
 var AgentBuildUpdate = fsm.RegisterOnce(851, "agent-build-update",
@@ -99,7 +99,7 @@ var AgentBuildUpdate = fsm.RegisterOnce(851, "agent-build-update",
 			b := &all.Builds[i]
 			b.Version, b.URL, b.MD5 = r.Version, r.URL, r.MD5
 		})
-	}).Since(fsm.FormatRemaining)
+	})
 
 // AgentBuildDelete removes the build with the request's ID.
 var AgentBuildDelete = fsm.RegisterOnce(852, "agent-build-delete",
@@ -107,7 +107,7 @@ var AgentBuildDelete = fsm.RegisterOnce(852, "agent-build-delete",
 		return fsm.None{}, changeAgentBuild(tx, r.ID, func(all *agentBuilds, i int) {
 			all.Builds = slices.Delete(all.Builds, i, i+1)
 		})
-	}).Since(fsm.FormatRemaining)
+	})
 
 func changeAgentBuild(tx *state.Txn, id int64, change func(all *agentBuilds, i int)) error {
 	all := copyAgentBuilds(tx)

@@ -76,7 +76,7 @@ var BalancerCreate = fsm.RegisterOnce(1000, "balancer-create",
 			return nil, err
 		}
 		return networks.GetBalancer(tx, b.ID), nil
-	}).Since(fsm.FormatOwners)
+	})
 
 // BalancerMoveRequest moves a balancer to another host. It fails with structs.IsChanged if the balancer has moved
 // since PlacedAt.
@@ -97,7 +97,7 @@ var BalancerMove = fsm.RegisterOnce(1003, "balancer-move",
 			return fsm.None{}, structs.Changedf("load balancer %s has moved meanwhile", r.ID)
 		}
 		return fsm.None{}, PlaceBalancer(tx, b, r.Now)
-	}).Since(fsm.FormatOwners)
+	})
 
 // BalancersOn returns the balancers of a host.
 func BalancersOn(r state.Reader, id structs.HostID) []*networks.Balancer {

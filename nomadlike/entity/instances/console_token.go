@@ -46,11 +46,11 @@ type ConsoleToken struct {
 	ExpiresAt  structs.Time       `codec:"expires"` // no session begins after it
 	// SessionsEndAt is when open sessions end. The record stays until then, so that its removal can
 	// end them earlier.
-	SessionsEndAt structs.Time   `codec:"end,omitempty" since:"3,drop"`
-	UserID        structs.UserID `codec:"user,omitempty" since:"3,drop"` // who asked for it
-	ReadOnly      bool           `codec:"ro,omitempty" since:"3"`        // sessions cannot send input
+	SessionsEndAt structs.Time   `codec:"end,omitempty"`
+	UserID        structs.UserID `codec:"user,omitempty"` // who asked for it
+	ReadOnly      bool           `codec:"ro,omitempty"`   // sessions cannot send input
 	// Rights are those of the request for the console, encrypted with the console's token.
-	Rights []byte `codec:"rights,omitempty" since:"4,drop"`
+	Rights []byte `codec:"rights,omitempty"`
 }
 
 // End returns when the token's sessions end and its record can be removed.
@@ -177,4 +177,4 @@ var ConsoleTokenRevoke = fsm.RegisterOnce(230, "console-token-revoke",
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatGuests)
+	})

@@ -33,7 +33,7 @@ type Flavor struct {
 	Num int64 `codec:"num,omitempty"`
 	// RootOnVolume is set in the copy of an instance that boots from a volume. RootGiB then has no
 	// effect.
-	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
+	RootOnVolume bool `codec:"rvol,omitempty"`
 }
 
 // Grants reports whether a project may use the flavor: everybody a public one.

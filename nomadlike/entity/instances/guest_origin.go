@@ -16,15 +16,15 @@ type GuestOrigin struct {
 	FlavorID  structs.FlavorID   `codec:"f"`
 	Flavor    string             `codec:"fn"` // its name
 	Ports     []GuestPort        `codec:"ports,omitempty"`
-	Volumes   []structs.VolumeID `codec:"vols,omitempty" since:"16,drop"`
-	Slot      *GuestSlot         `codec:"slot,omitempty" since:"16,drop"`
+	Volumes   []structs.VolumeID `codec:"vols,omitempty"`
+	Slot      *GuestSlot         `codec:"slot,omitempty"`
 }
 
 // GuestPort is a port in a GuestOrigin.
 type GuestPort struct {
 	ID       structs.PortID     `codec:"id"`
 	MAC      string             `codec:"m"`
-	FixedIPs []networks.FixedIP `codec:"ips,omitempty" since:"16,drop"`
+	FixedIPs []networks.FixedIP `codec:"ips,omitempty"`
 }
 
 // SlotName returns the name of the guest's slot. For a host that keeps no slots, that is the name of the guest.
@@ -58,7 +58,7 @@ type GuestContent struct {
 	Hints       string          `codec:"h"`
 	ConfigDrive bool            `codec:"cd,omitempty"`
 	RootGiB     int64           `codec:"root,omitempty"`
-	Runner      bool            `codec:"runner,omitempty" since:"16,drop"`
+	Runner      bool            `codec:"runner,omitempty"`
 }
 
 // Arrival is a guest for whose live migration a host has been prepared.

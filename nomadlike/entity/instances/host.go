@@ -100,29 +100,29 @@ type Host struct {
 	Metrics *HostMetrics `codec:"met,omitempty"`
 
 	// SelfFences is set if the client and its driver follow a StopList.
-	SelfFences bool `codec:"selff,omitempty" since:"2,drop"`
+	SelfFences bool `codec:"selff,omitempty"`
 	// LongestLease is the longest lease that any leader has granted since the host was last down.
-	LongestLease time.Duration `codec:"lease,omitempty" since:"2,drop"`
+	LongestLease time.Duration `codec:"lease,omitempty"`
 	// Left is set after the client has announced its shutdown.
-	Left bool `codec:"gone,omitempty" since:"2,drop"`
+	Left bool `codec:"gone,omitempty"`
 	// Fence is nil without proof that the host is off.
-	Fence *Fence `codec:"fence,omitempty" since:"2,drop"`
+	Fence *Fence `codec:"fence,omitempty"`
 	// Format is the newest log format whose steps the client knows; 0 before fsm.FormatGuests.
-	Format fsm.Format `codec:"fmt,omitempty" since:"3,drop"`
+	Format fsm.Format `codec:"fmt,omitempty"`
 	// Topology has the cells and devices for guests. Total.VCPUs counts only its shared processors.
-	Topology *hardware.Topology `codec:"topo,omitempty" since:"3,drop"`
+	Topology *hardware.Topology `codec:"topo,omitempty"`
 	// DriverDisabled is set by the state while the host has the trait TraitDisabled.
-	DriverDisabled bool `codec:"ddis,omitempty" since:"3,drop"`
+	DriverDisabled bool `codec:"ddis,omitempty"`
 	// Adjustment is set by the state; nil unless operators have changed inventories or traits.
-	Adjustment *Adjustment `codec:"adj,omitempty" since:"4,drop"`
+	Adjustment *Adjustment `codec:"adj,omitempty"`
 	// FailedChecks are constant. They are the failures that the client and its driver have found.
-	FailedChecks []FailedCheck `codec:"checks,omitempty" since:"8,drop"`
+	FailedChecks []FailedCheck `codec:"checks,omitempty"`
 	// Labels are constant. The state sets them from the host's aggregates, with sorted values.
-	Labels map[string][]string `codec:"labels,omitempty" since:"9,drop"`
+	Labels map[string][]string `codec:"labels,omitempty"`
 	// AggregateRatios are like Labels, for the allocation ratios by resource class; see Ratio.
-	AggregateRatios map[string]float64 `codec:"aggr,omitempty" since:"9,drop"`
+	AggregateRatios map[string]float64 `codec:"aggr,omitempty"`
 	// Attestation is set by the state; nil until a verifier was asked about this session.
-	Attestation *Attestation `codec:"att,omitempty" since:"15,drop"`
+	Attestation *Attestation `codec:"att,omitempty"`
 }
 
 // CPUInfo describes a host's processor.
@@ -217,9 +217,9 @@ type HostUsage struct {
 	Instances int64          `codec:"n"`
 	Building  int64          `codec:"b"` // instances whose build or other disk-heavy operation runs here
 	// Generation counts the changes of claims; see ProviderGeneration.
-	Generation uint64 `codec:"g,omitempty" since:"4"`
+	Generation uint64 `codec:"g,omitempty"`
 	// FailedBuilds counts since the last build that succeeded, or since the client has started.
-	FailedBuilds int64 `codec:"f,omitempty" since:"9"`
+	FailedBuilds int64 `codec:"f,omitempty"`
 }
 
 // Claim is what an instance holds of a host. Its key is (InstanceID, HostID): a migration holds
@@ -235,8 +235,8 @@ type Claim struct {
 	OperationID structs.OperationID `codec:"o"`
 	Stop        bool                `codec:"stop,omitempty"` // the instance's StopOnPartition
 	Presence    Presence            `codec:"pres,omitempty"` // always Present before fsm.FormatGuests
-	Hardware    Holdings            `codec:"hw,omitempty" since:"3"`
-	Extras      Extras              `codec:"x,omitempty" since:"4"`
+	Hardware    Holdings            `codec:"hw,omitempty"`
+	Extras      Extras              `codec:"x,omitempty"`
 }
 
 // HostRegisterRequest registers a host or refreshes what it says of itself. A Session other than
@@ -249,7 +249,7 @@ type HostRegisterRequest struct {
 	// has a log entry of its own.
 	Network *networks.Agent `codec:"net,omitempty"`
 	// Stores replaces the host's volume stores, unless it is nil.
-	Stores *[]volumes.StoreFacts `codec:"stores,omitempty" since:"5,drop"`
+	Stores *[]volumes.StoreFacts `codec:"stores,omitempty"`
 }
 
 // HostStatusRequest changes the status of hosts. An element whose Epoch is not the host's is
@@ -265,7 +265,7 @@ type HostStatusChange struct {
 	Epoch  uint64         `codec:"e"`
 	Status HostStatus     `codec:"s"`
 	Reason string         `codec:"r"`
-	Left   bool           `codec:"l,omitempty" since:"2,drop"` // see Host.Left
+	Left   bool           `codec:"l,omitempty"` // see Host.Left
 }
 
 var (

@@ -11,7 +11,7 @@ type HostAdminRequest struct {
 	DisabledReason string         `codec:"r"`
 	ForcedDown     *bool          `codec:"f"`
 	Now            structs.Time   `codec:"now"`
-	UserID         structs.UserID `codec:"u,omitempty" since:"2,drop"` // recorded with ForcedDown
+	UserID         structs.UserID `codec:"u,omitempty"` // recorded with ForcedDown
 }
 
 // HostDeleteRequest removes the record of a host that is gone. An unknown host is KindNotFound.
@@ -21,5 +21,5 @@ type HostAdminRequest struct {
 type HostDeleteRequest struct {
 	HostID structs.HostID `codec:"h"`
 	Force  bool           `codec:"f"`
-	Now    structs.Time   `codec:"now,omitempty" since:"2,drop"`
+	Now    structs.Time   `codec:"now,omitempty"`
 }

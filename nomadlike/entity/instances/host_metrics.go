@@ -21,7 +21,7 @@ type HostMetrics struct {
 	CPUPercent    int64 `codec:"cp"`
 	Frequency     int64 `codec:"f"` // MHz; 0: not known
 	// MemoryUsedMiB is what the kernel could not give to a new program; 0 if it is unknown. Nova has no such metric.
-	MemoryUsedMiB int64 `codec:"mu,omitempty" since:"10,drop"`
+	MemoryUsedMiB int64 `codec:"mu,omitempty"`
 }
 
 // HostMetric is one of them by Nova's name.

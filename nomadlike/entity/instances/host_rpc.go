@@ -169,12 +169,12 @@ type Guest struct {
 	VCPUs      int64              `codec:"c,omitempty"` // 0 if unknown, as MemoryMiB
 	MemoryMiB  int64              `codec:"m,omitempty"`
 	// Busy says that the host is executing a step on the guest, which may yet start it.
-	Busy bool `codec:"b,omitempty" since:"6,drop"`
+	Busy bool `codec:"b,omitempty"`
 	// Hardware is what the guest has of its host, which may be nothing. It is nil if the host does not
 	// know that.
-	Hardware *hardware.Assignment `codec:"hw,omitempty" since:"10,drop"`
+	Hardware *hardware.Assignment `codec:"hw,omitempty"`
 	// Origin is set for an orphan, and at times for the guest of a job, if its host has a record of it.
-	Origin *GuestOrigin `codec:"o,omitempty" since:"10,drop"`
+	Origin *GuestOrigin `codec:"o,omitempty"`
 }
 
 // HostReconcileRequest asks what should be on a host, given what is.

@@ -184,30 +184,30 @@ type Instance struct {
 	// AlsoOn is a second host of which Cleanup speaks.
 	AlsoOn structs.HostID `codec:"also,omitempty"`
 	// StopOnPartition selects PartitionStop. Only commands.PartitionSet changes it.
-	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
+	StopOnPartition bool `codec:"pstop,omitempty"`
 	// BackupGeneration is the generation that the instance had in a restored backup, or nil if it
 	// has not been placed since. The value is constant.
-	BackupGeneration *uint64 `codec:"bgen,omitempty" since:"2"`
+	BackupGeneration *uint64 `codec:"bgen,omitempty"`
 	// Machine is constant; nil if the driver has reported nothing of it.
-	Machine *Machine `codec:"mach,omitempty" since:"3"`
+	Machine *Machine `codec:"mach,omitempty"`
 	// PowerReason is why the guest left its last state by itself, in the driver's words, or "".
-	PowerReason string `codec:"powwhy,omitempty" since:"3"`
+	PowerReason string `codec:"powwhy,omitempty"`
 	// Scratch is constant; nil if the instance has the ephemeral and swap disks of its flavor.
-	Scratch *ScratchDisks `codec:"scratch,omitempty" since:"4"`
+	Scratch *ScratchDisks `codec:"scratch,omitempty"`
 	// MetadataOptions is constant; nil for the default.
-	MetadataOptions *MetadataOptions `codec:"imds,omitempty" since:"12"`
+	MetadataOptions *MetadataOptions `codec:"imds,omitempty"`
 	// Lifecycle is zero unless the EC2 API has set it.
-	Lifecycle Lifecycle `codec:"life,omitempty" since:"12"`
+	Lifecycle Lifecycle `codec:"life,omitempty"`
 	// RescuedAt is 0 unless the instance is in rescue; see RescuedSince.
-	RescuedAt structs.Time `codec:"resc,omitempty" since:"15"`
+	RescuedAt structs.Time `codec:"resc,omitempty"`
 	// Remodelled is set from an operator's change of ImageProps until the instance is active. Meanwhile
 	// the guest must not start with its old definition.
-	Remodelled bool `codec:"remod,omitempty" since:"15"`
+	Remodelled bool `codec:"remod,omitempty"`
 	// ImageMinMemory is the min_ram of the image in MiB, copied at the build; 0 if it has none or is not known.
-	ImageMinMemory int64 `codec:"imgm,omitempty" since:"16,drop"`
+	ImageMinMemory int64 `codec:"imgm,omitempty"`
 	// Incomplete is set from before the first write of a restore or import until its success. Meanwhile the
 	// guest must not start.
-	Incomplete *Restore `codec:"inc,omitempty" since:"16"`
+	Incomplete *Restore `codec:"inc,omitempty"`
 }
 
 // RescuedSince returns when a rescued instance has entered the rescue. For a rescue from before
@@ -227,7 +227,7 @@ type Machine struct {
 	Name string `codec:"n,omitempty"` // in the hypervisor; "" is Instance.NumberedName
 	Type string `codec:"t,omitempty"` // version of the virtual hardware, which later guests keep
 	// ConfigDrive is set if the host gives every guest a config drive.
-	ConfigDrive bool `codec:"cd,omitempty" since:"16,drop"`
+	ConfigDrive bool `codec:"cd,omitempty"`
 }
 
 // HasConfigDrive reports whether the instance has asked for a config drive, or has got one from its host.
@@ -299,15 +299,15 @@ type InstanceCreateRequest struct {
 	Now         structs.Time `codec:"now"`
 	// Disks has the volumes of each instance, or is empty. Their quota does not reduce the number of
 	// instances: if it is too small, none is created.
-	Disks [][]volumes.DiskSpec `codec:"disks,omitempty" since:"5"`
+	Disks [][]volumes.DiskSpec `codec:"disks,omitempty"`
 	// Slot gets the only instance. If it has changed, the error is one of structs.IsChanged.
-	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
+	Slot *SlotRef `codec:"slot,omitempty"`
 	// Keys has a random key for each instance, or is empty; see Instance.NeedsKey.
-	Keys [][]byte `codec:"keys,omitempty" since:"11,drop"`
+	Keys [][]byte `codec:"keys,omitempty"`
 	// Order is that of another region, which gets its receipt. If it has one, the error is KindConflict.
-	Order string `codec:"order,omitempty" since:"14"`
+	Order string `codec:"order,omitempty"`
 	// NoRoom, if set, is the error with which the builds fail at once.
-	NoRoom string `codec:"noroom,omitempty" since:"14"`
+	NoRoom string `codec:"noroom,omitempty"`
 }
 
 // SlotRef names a slot of a job in the project of a request.
@@ -356,10 +356,10 @@ type InstanceSync struct {
 	CleanedUp  bool               `codec:"c"` // a deleted instance's leftover was destroyed
 	// LeaseEnded says that the guest is off because the host's lease had ended, or the host has
 	// rebooted. The cluster starts it again.
-	LeaseEnded bool     `codec:"le,omitempty" since:"2,drop"`
-	Machine    *Machine `codec:"mach,omitempty" since:"3,drop"`
+	LeaseEnded bool     `codec:"le,omitempty"`
+	Machine    *Machine `codec:"mach,omitempty"`
 	// Cut says that the guest is off, and that the host knows of a cause outside of the guest.
-	Cut bool `codec:"cut,omitempty" since:"9,drop"`
+	Cut bool `codec:"cut,omitempty"`
 	// Kept says that a kept orphan is off and disconnected. The fields about its power are not set.
 	Kept bool `codec:"kept,omitempty" since:"19"`
 }

@@ -27,5 +27,5 @@ type InstanceResetRequest struct {
 	Action Operation          `codec:"a"`
 	Now    structs.Time       `codec:"now"`
 	// AbandonMove is a volume whose move is given up, with the writes that only its new place has.
-	AbandonMove structs.VolumeID `codec:"am,omitempty" since:"16,drop"`
+	AbandonMove structs.VolumeID `codec:"am,omitempty"`
 }

@@ -8,7 +8,7 @@ type MetadataOptions struct {
 	Disabled       bool `codec:"off,omitempty"`
 	HopLimit       int  `codec:"hops,omitempty"` // of the answer with a token: 1 to 64; 0 is 64
 	Tags           bool `codec:"tags,omitempty"` // the guest reads its EC2 tags
-	NoIPv6         bool `codec:"no6,omitempty" since:"16,drop"`
+	NoIPv6         bool `codec:"no6,omitempty"`
 	// Key signs the guest's tokens. It is constant, and set by Compute.
 	Key []byte `codec:"key,omitempty" json:"-"`
 }

@@ -205,7 +205,7 @@ type OperationArgs struct {
 	SealedSecret []byte `codec:"sealed,omitempty"`
 
 	// Reason says why the cluster did this by itself. Such an operation has no user.
-	Reason string `codec:"why,omitempty" since:"10"`
+	Reason string `codec:"why,omitempty"`
 
 	NewFlavor      *Flavor `codec:"nfl,omitempty"`  // that the instance has when it has moved
 	SameHost       bool    `codec:"same,omitempty"` // a resize may stay on its host
@@ -220,36 +220,36 @@ type OperationArgs struct {
 	OffloadAfter time.Duration `codec:"ofa,omitempty"`
 
 	// FenceSource makes an evacuation stop the old guest first, because its host still has a lease.
-	FenceSource bool `codec:"fsrc,omitempty" since:"2"`
+	FenceSource bool `codec:"fsrc,omitempty"`
 	// Automatic marks an evacuation that the leader began.
-	Automatic bool `codec:"auto,omitempty" since:"2"`
+	Automatic bool `codec:"auto,omitempty"`
 	// Verify makes the end of a resize look for the guest that remains before it destroys the other.
-	Verify bool `codec:"vfy,omitempty" since:"3"`
+	Verify bool `codec:"vfy,omitempty"`
 	// Boot has the kernel and ramdisk of a rescue image, which its user was allowed to use.
-	Boot *BootImages `codec:"boot,omitempty" since:"3,drop"`
+	Boot *BootImages `codec:"boot,omitempty"`
 	// VolumeID is the volume that an operation attaches, detaches or extends.
-	VolumeID structs.VolumeID `codec:"vol,omitempty" since:"5"`
+	VolumeID structs.VolumeID `codec:"vol,omitempty"`
 	// RootOnVolume makes a shelving omit the image, and a rebuild write ImageID to the root volume.
-	RootOnVolume bool `codec:"rvol,omitempty" since:"5"`
+	RootOnVolume bool `codec:"rvol,omitempty"`
 	// Freeze makes a snapshot only freeze and thaw the guest, while the snapshots of its volumes are taken.
-	Freeze bool `codec:"frz,omitempty" since:"6"`
+	Freeze bool `codec:"frz,omitempty"`
 	// Reboot makes a snapshot of an active instance shut the guest down, and start it when its disks are copied.
 	// With Freeze, that replaces the freeze.
 	Reboot bool `codec:"rbt,omitempty" since:"19"`
 	// PriorImage is what the instance gets back if its rebuild fails. The state sets it.
-	PriorImage *PriorImage `codec:"pimg,omitempty" since:"10"`
+	PriorImage *PriorImage `codec:"pimg,omitempty"`
 	// Confirm makes a resize, which must be that of a stopped instance, confirm itself.
-	Confirm bool `codec:"cfm,omitempty" since:"12"`
+	Confirm bool `codec:"cfm,omitempty"`
 	// BareMetal gives each step the time that such a host needs to write its disk.
-	BareMetal bool `codec:"bm,omitempty" since:"15"`
+	BareMetal bool `codec:"bm,omitempty"`
 	// DataGiB is the size of the image or disks that the operation copies. It extends the deadlines of such steps.
-	DataGiB int64 `codec:"gib,omitempty" since:"16,drop"`
+	DataGiB int64 `codec:"gib,omitempty"`
 	// Restore is what a restore of a backup writes. A build or evacuation with it leaves the guest off, and a
 	// restore follows.
 	// StayOff then keeps the guest off after that, too.
-	Restore *Restore `codec:"rst,omitempty" since:"16"`
+	Restore *Restore `codec:"rst,omitempty"`
 	// Disks has the driver's names of the disks that an export reads, the root disk first.
-	Disks []string `codec:"dsk,omitempty" since:"16"`
+	Disks []string `codec:"dsk,omitempty"`
 	// KeepDisks makes an evacuation leave the old guest as a kept orphan. The state sets it.
 	KeepDisks bool `codec:"keep,omitempty" since:"19"`
 	// ThenEvacuate marks the confirmation of a resize that an evacuation follows. The state sets it.
@@ -265,9 +265,9 @@ type PriorImage struct {
 	TrustedCerts []string          `codec:"tc,omitempty"`
 	// OnVolume is the image metadata of the root volume, if the rebuild writes to that.
 	OnVolume  map[string]string `codec:"v,omitempty"`
-	MinMemory int64             `codec:"m,omitempty" since:"16,drop"`
+	MinMemory int64             `codec:"m,omitempty"`
 	// Key is nil unless the rebuild replaces the key pair.
-	Key *PriorKey `codec:"k,omitempty" since:"16,drop"`
+	Key *PriorKey `codec:"k,omitempty"`
 }
 
 // PriorKey is the key pair that the disk of an instance has before a rebuild.
@@ -337,11 +337,11 @@ type OperationCreateRequest struct {
 	Now        structs.Time `codec:"now"`
 	// IfIndex, unless 0, is the instance's ModifyIndex on which the proposer decided. If the
 	// instance has changed since, nothing begins and the result is "".
-	IfIndex uint64 `codec:"ifx,omitempty" since:"2,drop"`
+	IfIndex uint64 `codec:"ifx,omitempty"`
 	// Slot is that of the instance. If it has changed, the error is one of structs.IsChanged.
-	Slot *SlotRef `codec:"slot,omitempty" since:"9"`
+	Slot *SlotRef `codec:"slot,omitempty"`
 	// ImageKey is a random key for Image, which an instance with an encrypted root disk needs.
-	ImageKey []byte `codec:"ik,omitempty" since:"18"`
+	ImageKey []byte `codec:"ik,omitempty"`
 }
 
 // OperationExternalAttachRequest begins the attachment of a port of an external Network service.
@@ -364,7 +364,7 @@ type InstanceRebuild struct {
 	ImageSHA512    string             `codec:"sha"`
 	ImageProps     map[string]string  `codec:"ip"`
 	ImageMinDisk   int64              `codec:"imd"`
-	ImageMinMemory int64              `codec:"imm,omitempty" since:"16,drop"`
+	ImageMinMemory int64              `codec:"imm,omitempty"`
 	Name           *string            `codec:"n,omitempty"`
 	Metadata       *map[string]string `codec:"md,omitempty"`
 	SetDescription bool               `codec:"sd,omitempty"`
@@ -410,7 +410,7 @@ type Outcome struct {
 	VIFEvents []VIFEvent `codec:"vif,omitempty"`
 	// Machine is that of the guest that the step has made, or nil. A rebuild that fails has one if it has
 	// replaced the disk.
-	Machine *Machine `codec:"mach,omitempty" since:"3,drop"`
+	Machine *Machine `codec:"mach,omitempty"`
 }
 
 // Of returns what the engine needs of the outcome.

@@ -26,7 +26,7 @@ type Orphan struct {
 	// is reported, or its instance is deleted.
 	LeftByMove bool `codec:"mv,omitempty"`
 	// Hardware is that of the claim that the guest had, if the state knew it.
-	Hardware Holdings `codec:"hw,omitempty" since:"3"`
+	Hardware Holdings `codec:"hw,omitempty"`
 	Kept     *Kept    `codec:"k,omitempty" since:"19"` // constant; nil unless the guest was replaced
 }
 

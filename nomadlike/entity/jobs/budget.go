@@ -18,9 +18,9 @@ type Change struct {
 	Trial bool              `codec:"trial,omitempty"`
 	Wish  Wish              `codec:"w,omitempty"` // that it fulfils
 	// Reloads says that the guest gets another program, and is out of service until it runs that.
-	Reloads bool `codec:"rl,omitempty" since:"16"`
+	Reloads bool `codec:"rl,omitempty"`
 	// Drains only takes the slot out of its balancers, ahead of a change with Reloads.
-	Drains bool `codec:"dr,omitempty" since:"16"`
+	Drains bool `codec:"dr,omitempty"`
 }
 
 // Disrupts reports whether the change takes its slot out of service, and so needs room in the budget.
@@ -73,7 +73,7 @@ var Advance = fsm.Register(383, "job-advance", func(tx *state.Txn, r *AdvanceReq
 		decide(tx, Get(tx, r.Key), r.Verdict, r.Now)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})
 
 func (c *Change) apply(tx *state.Txn, s *Slot) {
 	before := s.Spec(tx)
@@ -225,7 +225,7 @@ var Restart = fsm.RegisterOnce(384, "job-restart", func(tx *state.Txn, r *Restar
 		}
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})
 
 // SetLeave records that a drain wants to move an instance off a host with its guest off, or for "" that it
 // does not. It is part of the commands of drains, and does nothing for an instance without a slot.

@@ -12,8 +12,8 @@ type Count struct {
 	Slots int    `codec:"n"`
 	Extra int    `codec:"x,omitempty"` // temporary slots with the next indexes
 	// Surplus is how many of Slots go when the deployment succeeds, and Added how many go if it is reverted.
-	Surplus int `codec:"sur,omitempty" since:"16"`
-	Added   int `codec:"add,omitempty" since:"16"`
+	Surplus int `codec:"sur,omitempty"`
+	Added   int `codec:"add,omitempty"`
 }
 
 // Target returns the number of slots that the group has after a successful deployment.

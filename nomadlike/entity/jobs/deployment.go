@@ -249,4 +249,4 @@ var DeploymentOrder = fsm.RegisterOnce(382, "job-deployment-order",
 		}
 		decide(tx, j, &v, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatJobs)
+	})

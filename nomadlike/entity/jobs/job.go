@@ -83,9 +83,9 @@ type Job struct {
 	LastRun    uint64       `codec:"run,omitempty"`
 	LastLaunch structs.Time `codec:"launch,omitempty"`
 	// Rollout is set if a rollout has made the last submission.
-	Rollout *RolloutMark `codec:"ro,omitempty" since:"14"`
+	Rollout *RolloutMark `codec:"ro,omitempty"`
 	// Salt keeps readers from guessing the values behind the hashes of its programs. It is set with the first.
-	Salt string `codec:"salt,omitempty" since:"16"`
+	Salt string `codec:"salt,omitempty"`
 }
 
 // DeletesVolumes reports whether the volumes of the job's slots are to be deleted.
@@ -124,11 +124,11 @@ type PutRequest struct {
 	// Drifted has the slots that are to be corrected.
 	Drifted []instances.SlotRef `codec:"drift,omitempty"`
 	// Text replaces that of the present version, for a file that differs only in comments or marks.
-	Text *Text `codec:"text,omitempty" since:"16,drop"`
+	Text *Text `codec:"text,omitempty"`
 }
 
 // JobPut writes a job, adds the slots that it lacks, and retires those that it has too many.
-var JobPut = fsm.RegisterOnce(380, "job-put", applyPut).Since(fsm.FormatJobs)
+var JobPut = fsm.RegisterOnce(380, "job-put", applyPut)
 
 func applyPut(tx *state.Txn, r *PutRequest) (fsm.None, error) {
 	j := &r.Job

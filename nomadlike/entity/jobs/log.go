@@ -100,7 +100,7 @@ var LogKeep = fsm.RegisterOnce(962, "job-log-keep", func(tx *state.Txn, l *KeptL
 		used -= oldest.Data.Size
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // chargeLogs adds to the usage of a project, and returns the sum.
 func chargeLogs(tx *state.Txn, p structs.ProjectID, bytes int64) int64 {

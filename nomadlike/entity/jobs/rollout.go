@@ -151,7 +151,7 @@ var RolloutPut = fsm.RegisterOnce(740, "job-rollout-put", func(tx *state.Txn, r 
 	v.UpdatedAt = v.CreatedAt
 	rolloutTable.Put(tx, v)
 	return fsm.None{}, nil
-}).Since(fsm.FormatRegions)
+})
 
 // RolloutAdvanceRequest records the progress of the rollout with an id. It is KindConflict if that has ended or was
 // replaced.
@@ -178,7 +178,7 @@ var RolloutAdvance = fsm.RegisterOnce(741, "job-rollout-advance",
 		}
 		rolloutTable.Put(tx, &v)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRegions)
+	})
 
 // RolloutCancelRequest asks the leader to end a job's rollout, or with Purge removes it. The errors are KindNotFound,
 // and KindConflict for a purge of one that has not ended.
@@ -203,4 +203,4 @@ var RolloutCancel = fsm.RegisterOnce(742, "job-rollout-cancel",
 			rolloutTable.Put(tx, &v)
 		}
 		return fsm.None{}, err
-	}).Since(fsm.FormatRegions)
+	})

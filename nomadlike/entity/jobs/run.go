@@ -123,7 +123,7 @@ var RunStart = fsm.RegisterOnce(385, "job-run-start", func(tx *state.Txn, r *Run
 		return nil, err
 	}
 	return GetRun(tx, j.Key, run.Number), nil
-}).Since(fsm.FormatJobs)
+})
 
 // misdated reports whether a stored time is so far after now that a wrong clock has written it. The limit is
 // that of clock.Past, and part of the log's format.

@@ -167,7 +167,7 @@ var SecretPut = fsm.RegisterOnce(960, "secret-put", func(tx *state.Txn, s *Secre
 			"with `kilonova job stop -purge`", after>>10, MaxProjectSecretBytes>>10)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // SecretDelete removes all versions of the secret with a project and a name. One that a job needs is KindConflict.
 var SecretDelete = fsm.RegisterOnce(961, "secret-delete", func(tx *state.Txn, s *Secret) (fsm.None, error) {
@@ -181,7 +181,7 @@ var SecretDelete = fsm.RegisterOnce(961, "secret-delete", func(tx *state.Txn, s 
 	}
 	deleteSecrets(tx, string(s.ProjectID), s.Name)
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 func deleteSecrets(tx *state.Txn, prefix ...string) {
 	for s := range secretTable.Scan(tx, "id", prefix...) {

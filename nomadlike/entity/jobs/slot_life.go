@@ -207,7 +207,7 @@ type SlotUpdate struct {
 	// Released adds to Vacate that external services have deleted what goes with the slot.
 	Released bool `codec:"rel,omitempty"`
 	// Withdraw, instead of a status, gives the slot what its Prior has.
-	Withdraw bool `codec:"wd,omitempty" since:"16"`
+	Withdraw bool `codec:"wd,omitempty"`
 }
 
 // SlotsUpdateRequest changes slots of one job.
@@ -231,7 +231,7 @@ var SlotsUpdate = fsm.Register(381, "job-slots-update",
 		}
 		tidy(tx, j, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatJobs)
+	})
 
 func updateSlot(tx *state.Txn, j *Job, s Slot, u *SlotUpdate) {
 	switch {

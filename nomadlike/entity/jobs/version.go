@@ -24,7 +24,7 @@ type Version struct {
 	CopyOf    uint64         `codec:"of,omitempty"` // the version that a revert went back to
 	UserID    structs.UserID `codec:"u,omitempty"`
 	CreatedAt structs.Time   `codec:"created,omitempty"`
-	Text      *Text          `codec:"text,omitempty" since:"16,drop"` // nil if the submission had none
+	Text      *Text          `codec:"text,omitempty"` // nil if the submission had none
 }
 
 // Text is the file of a version as its user wrote it. See api.JobSource.
@@ -80,11 +80,11 @@ type Group struct {
 	Repair    Repair           `codec:"r"`
 	Batch     Batch            `codec:"batch"`
 	// Program is set if Template.Runner is. In a service, the first check is then that of the runner.
-	Program *Program `codec:"prog,omitempty" since:"16" json:",omitempty"`
+	Program *Program `codec:"prog,omitempty" json:",omitempty"`
 	// Backup names a backup policy of the project that covers the group's instances.
-	Backup string `codec:"bak,omitempty" since:"16" json:",omitempty"`
+	Backup string `codec:"bak,omitempty" json:",omitempty"`
 	// Balancers are those of a service.
-	Balancers []Balancer `codec:"lb,omitempty" since:"16" json:",omitempty"`
+	Balancers []Balancer `codec:"lb,omitempty" json:",omitempty"`
 }
 
 // NeedsOfHost returns what the group needs of a host beyond running its guests, or "".
@@ -116,7 +116,7 @@ type Template struct {
 	RootGiB     int64             `codec:"root,omitempty"` // of a root volume; 0 is a local disk
 
 	// Runner says that its guest has one.
-	Runner bool `codec:"runner,omitempty" since:"16" json:",omitempty"`
+	Runner bool `codec:"runner,omitempty" json:",omitempty"`
 }
 
 // Network describes a port of a slot.

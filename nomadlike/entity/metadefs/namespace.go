@@ -108,7 +108,7 @@ var NamespaceWrite = fsm.RegisterOnce(270, "metadef-namespace-write",
 			return nil, err
 		}
 		return n, nil
-	}).Since(fsm.FormatPlacement)
+	})
 
 // NamespaceDelete removes a namespace with its definitions. Its resource types stay.
 var NamespaceDelete = fsm.RegisterOnce(271, "metadef-namespace-delete",
@@ -118,7 +118,7 @@ var NamespaceDelete = fsm.RegisterOnce(271, "metadef-namespace-delete",
 		}
 		namespaceTable.Delete(tx, r.Name)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatPlacement)
+	})
 
 func count[T any](all iter.Seq[T]) (n int) {
 	for range all {

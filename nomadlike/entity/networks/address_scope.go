@@ -120,7 +120,7 @@ var AddressScopePut = fsm.RegisterOnce(602, "address-scope-put",
 			all = append(all, v)
 		}
 		return all, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 // AddressScopeDelete removes an address scope that has no pools.
 var AddressScopeDelete = fsm.RegisterOnce(603, "address-scope-delete",
@@ -137,7 +137,7 @@ var AddressScopeDelete = fsm.RegisterOnce(603, "address-scope-delete",
 				"are one or more subnet pools in use on the address scope.", v.ID)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 // deleteUnusedScope removes a scope unless it has pools, and reports whether it did.
 func deleteUnusedScope(tx *state.Txn, id structs.AddressScopeID) bool {

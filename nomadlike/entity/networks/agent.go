@@ -26,7 +26,7 @@ type Agent struct {
 	Missing   map[NetworkType]string `codec:"miss,omitempty"`
 	StartedAt structs.Time           `codec:"at"`
 	// MAC is that of a bare metal machine, whose port takes it.
-	MAC string `codec:"mac,omitempty" since:"15,drop"`
+	MAC string `codec:"mac,omitempty"`
 	// AdminDown and Description are an administrator's. A new start of the agent keeps them.
 	AdminDown   bool   `codec:"down,omitempty"`
 	Description string `codec:"desc,omitempty"`

@@ -305,7 +305,7 @@ var BalancerUpdate = fsm.RegisterOnce(1001, "balancer-update",
 		}
 		PutBalancer(tx, &b, r.Now)
 		return &b, nil
-	}).Since(fsm.FormatOwners)
+	})
 
 func (b *Balancer) inJob() error {
 	return errorf(ReasonBalancerConflict, "Load Balancer %s belongs to job %s. Change the job instead.", b.ID, b.Job)
@@ -342,7 +342,7 @@ var BalancerDelete = fsm.RegisterOnce(1002, "balancer-delete",
 		DeleteBalancer(tx, b, r.Now)
 		sweepAfter(tx, port)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatOwners)
+	})
 
 // DeleteBalancer removes a balancer as a part of a command. A floating IP of its port stays.
 func DeleteBalancer(tx *state.Txn, b *Balancer, now structs.Time) {

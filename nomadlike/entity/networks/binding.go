@@ -92,9 +92,9 @@ type PortReport struct {
 	Generation uint64         `codec:"g"` // of the binding; reports about earlier bindings are ignored
 	Status     PortStatus     `codec:"s"`
 	// Arrived says that a migrated guest has begun to send on the host's inactive binding.
-	Arrived bool `codec:"a,omitempty" since:"3,drop"`
+	Arrived bool `codec:"a,omitempty"`
 	// Balancer is set for the port of a balancer, once the host has tried to start it.
-	Balancer *BalancerReport `codec:"lb,omitempty" since:"16,drop"`
+	Balancer *BalancerReport `codec:"lb,omitempty"`
 }
 
 // PortReportRequest reports which ports a host has connected.

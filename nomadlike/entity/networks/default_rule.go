@@ -113,7 +113,7 @@ var DefaultRuleCreate = fsm.RegisterOnce(608, "default-rule-create",
 		}
 		defaultRuleTable.Put(tx, &defaultRules{Rules: all})
 		return made, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 // DefaultRuleDelete removes a default rule. Groups keep their copies.
 var DefaultRuleDelete = fsm.RegisterOnce(609, "default-rule-delete",
@@ -125,4 +125,4 @@ var DefaultRuleDelete = fsm.RegisterOnce(609, "default-rule-delete",
 		}
 		defaultRuleTable.Put(tx, &defaultRules{Rules: slices.Delete(all, i, i+1)})
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})

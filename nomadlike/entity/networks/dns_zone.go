@@ -104,4 +104,4 @@ var DNSZoneSet = fsm.RegisterOnce(660, "dns-zone-set", func(tx *state.Txn, r *DN
 	}
 	settle(tx, slices.Collect(dnsRecordTable.Scan(tx, "tree", treeKey(z.Name)...)))
 	return fsm.None{}, nil
-}).Since(fsm.FormatNetworks)
+})

@@ -28,9 +28,9 @@ type Egress struct {
 	NoIPv6  bool           `codec:"no6,omitempty"` // IPv6 has EgressNone instead of EgressOpen
 	// Routes are the extra routes that the subnet relies on. While the router lacks one, the subnet's packets for
 	// that destination are dropped. A route whose target is gone has no next hop.
-	Routes []Route `codec:"rt,omitempty" since:"16"`
+	Routes []Route `codec:"rt,omitempty"`
 	// Closed has the IP versions of which the router forwards no packet of the subnet, not even to its other subnets.
-	Closed []int `codec:"closed,omitempty" since:"18"`
+	Closed []int `codec:"closed,omitempty"`
 }
 
 // Restricts reports whether any packets are kept from the external network.

@@ -77,9 +77,9 @@ type VIF struct {
 	Hybrid bool   `codec:"h,omitempty"` // ovs_hybrid_plug
 
 	// Socket, Server and PlugOVS are set for the type vhostuser.
-	Socket  string `codec:"s,omitempty" since:"15"`   // vhostuser_socket
-	Server  bool   `codec:"srv,omitempty" since:"15"` // vhostuser_mode: the hypervisor listens
-	PlugOVS bool   `codec:"ovs,omitempty" since:"15"` // vhostuser_ovs_plug
+	Socket  string `codec:"s,omitempty"`   // vhostuser_socket
+	Server  bool   `codec:"srv,omitempty"` // vhostuser_mode: the hypervisor listens
+	PlugOVS bool   `codec:"ovs,omitempty"` // vhostuser_ovs_plug
 }
 
 var externalTable = state.NewTable("external-devices", func(v *ExternalDevice) []string { return []string{v.ID} },

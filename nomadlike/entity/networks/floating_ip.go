@@ -21,8 +21,8 @@ type FloatingIP struct {
 	Address   netip.Addr           `codec:"a"`
 
 	// DNSName and DNSDomain, which has a final dot, are both set or both "".
-	DNSName   string `codec:"dnsn,omitempty" since:"13"`
-	DNSDomain string `codec:"dnsd,omitempty" since:"13"`
+	DNSName   string `codec:"dnsn,omitempty"`
+	DNSDomain string `codec:"dnsd,omitempty"`
 
 	// PortID is the port that it leads to, and FixedIP the address of that port; "" for none.
 	PortID   structs.PortID   `codec:"port,omitempty"`
@@ -30,9 +30,9 @@ type FloatingIP struct {
 	RouterID structs.RouterID `codec:"router,omitempty"`
 	// HomePortID is the port for which a job has allocated it. It outlasts that port, and ends when a user
 	// changes PortID.
-	HomePortID structs.PortID `codec:"home,omitempty" since:"16,drop"`
+	HomePortID structs.PortID `codec:"home,omitempty"`
 	// QoSPolicyID limits the bandwidth of the address.
-	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty"`
 }
 
 // FloatingIPSpec is a floating IP to be created. An invalid Address is chosen; an invalid FixedIP
@@ -41,13 +41,13 @@ type FloatingIPSpec struct {
 	FloatingIP FloatingIP       `codec:"f"`
 	SubnetID   structs.SubnetID `codec:"s,omitempty"` // to choose the address from; "" for any
 	// Entitled refuses the floating IP unless its network is still ExternalFor the project.
-	Entitled bool `codec:"ent,omitempty" since:"13,drop"`
+	Entitled bool `codec:"ent,omitempty"`
 }
 
 // FloatingIPCreateRequest creates all the floating IPs or none.
 type FloatingIPCreateRequest struct {
 	FloatingIPs []FloatingIPSpec `codec:"f"`
-	Borrowed    Borrowed         `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed    Borrowed         `codec:"bor,omitempty"`
 	Now         structs.Time     `codec:"now"`
 }
 
@@ -55,7 +55,7 @@ type FloatingIPCreateRequest struct {
 // FloatingIP.ModifyIndex is out of date.
 type FloatingIPUpdateRequest struct {
 	FloatingIP FloatingIP   `codec:"f"`
-	Borrowed   Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed   Borrowed     `codec:"bor,omitempty"`
 	Now        structs.Time `codec:"now"`
 }
 

@@ -19,7 +19,7 @@ type Member struct {
 	Boot    uint64  `codec:"b,omitempty"`
 	Verdict Verdict `codec:"v,omitempty"`
 	// Admits has the VIPs of the group's balancers, each with the port that it may connect to.
-	Admits []Admission `codec:"lb,omitempty" since:"16"`
+	Admits []Admission `codec:"lb,omitempty"`
 }
 
 // Admission lets an address connect to a TCP port of a guest, whatever its security groups say.
@@ -56,7 +56,7 @@ type Check struct {
 	Timeout  time.Duration `codec:"t"`
 	Failures int           `codec:"f"` // in a row, from which it fails
 	// Program, in place of a port, is the digest of what the guest's runner must report as running.
-	Program string `codec:"prog,omitempty" since:"16" json:",omitempty"`
+	Program string `codec:"prog,omitempty" json:",omitempty"`
 }
 
 // Verdict is the result of all checks of a port.

@@ -31,34 +31,34 @@ type Network struct {
 	Resource
 	ID         structs.NetworkID `codec:"id"`
 	AdminDown  bool              `codec:"down,omitempty"`
-	Shared     bool              `codec:"shared,omitempty"`                // all projects may use it
-	External   bool              `codec:"external,omitempty"`              // routers and floating IPs may use it
-	Restricted bool              `codec:"restricted,omitempty" since:"13"` // External only by shares
-	IsDefault  bool              `codec:"default,omitempty"`               // the external network of new topologies
+	Shared     bool              `codec:"shared,omitempty"`     // all projects may use it
+	External   bool              `codec:"external,omitempty"`   // routers and floating IPs may use it
+	Restricted bool              `codec:"restricted,omitempty"` // External only by shares
+	IsDefault  bool              `codec:"default,omitempty"`    // the external network of new topologies
 	MTU        int               `codec:"mtu"`
 	NoSecurity bool              `codec:"nosec,omitempty"` // new ports have no port security
 	ZoneHints  []string          `codec:"zones,omitempty"`
 
-	DNSDomain string `codec:"dnsd,omitempty" since:"13"` // with a final dot; may have keywords
+	DNSDomain string `codec:"dnsd,omitempty"` // with a final dot; may have keywords
 	// AutoFloatingIP gives each new instance a floating IP that goes with it.
-	AutoFloatingIP bool `codec:"afip,omitempty" since:"13"`
+	AutoFloatingIP bool `codec:"afip,omitempty"`
 	// QoSPolicyID is for the ports without a policy of their own.
-	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty"`
 
 	Type            NetworkType `codec:"type"`
 	PhysicalNetwork string      `codec:"phys,omitempty"` // of flat and vlan networks
 	SegmentationID  int         `codec:"seg,omitempty"`  // VLAN tag or VXLAN network identifier
 
-	SegmentName        string `codec:"segname,omitempty" since:"13"`
-	SegmentDescription string `codec:"segdesc,omitempty" since:"13"`
+	SegmentName        string `codec:"segname,omitempty"`
+	SegmentDescription string `codec:"segdesc,omitempty"`
 }
 
 // NetworkCreateRequest creates all the networks or none. A VXLAN network without a SegmentationID
 // gets a free one, and a VLAN network one of VLANs.
 type NetworkCreateRequest struct {
-	VLANs    []VLANRange  `codec:"vlans,omitempty" since:"18"`
+	VLANs    []VLANRange  `codec:"vlans,omitempty"`
 	Networks []Network    `codec:"n"`
-	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed Borrowed     `codec:"bor,omitempty"`
 	Now      structs.Time `codec:"now"`
 }
 
@@ -66,7 +66,7 @@ type NetworkCreateRequest struct {
 // is out of date.
 type NetworkUpdateRequest struct {
 	Network  Network      `codec:"n"`
-	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed Borrowed     `codec:"bor,omitempty"`
 	Now      structs.Time `codec:"now"`
 }
 

@@ -45,9 +45,9 @@ type AddressPair struct {
 	Prefix netip.Prefix `codec:"p"`
 	MAC    string       `codec:"m,omitempty"` // "" is the port's own
 	// NotMember keeps the prefix out of the port's groups, where rules that name one would admit all of it.
-	NotMember bool `codec:"nm,omitempty" since:"12"`
+	NotMember bool `codec:"nm,omitempty"`
 	// Text is the user's spelling of Prefix, if answers would have another one.
-	Text string `codec:"t,omitempty" since:"18,drop"`
+	Text string `codec:"t,omitempty"`
 }
 
 // DHCPOption is an option that the DHCP service sends to one port.
@@ -76,8 +76,8 @@ type Port struct {
 	VNICType     string                    `codec:"vnic,omitempty"`   // "" is normal
 	Hostname     string                    `codec:"hn,omitempty"`     // of the instance, for DHCP and DNS
 
-	DNSName   string `codec:"dnsn,omitempty" since:"13"` // replaces Hostname
-	DNSDomain string `codec:"dnsd,omitempty" since:"13"` // replaces that of the network; with a final dot
+	DNSName   string `codec:"dnsn,omitempty"` // replaces Hostname
+	DNSDomain string `codec:"dnsd,omitempty"` // replaces that of the network; with a final dot
 
 	// Binding is where the port is connected. Others are further bindings, which a live migration
 	// prepares.
@@ -91,18 +91,18 @@ type Port struct {
 	// Tag names the interface in the instance's metadata.
 	Tag string `codec:"tag,omitempty"`
 	// Member is constant; nil unless the instance belongs to a service.
-	Member *Member `codec:"job,omitempty" since:"9"`
+	Member *Member `codec:"job,omitempty"`
 	// QoSPolicyID replaces the policy of the network.
-	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty"`
 	// TrunkID is set on the parent and the subports of a trunk, and Parent on the subports.
-	TrunkID structs.TrunkID `codec:"trunk,omitempty" since:"13"`
-	Parent  *Parent         `codec:"parent,omitempty" since:"13"`
+	TrunkID structs.TrunkID `codec:"trunk,omitempty"`
+	Parent  *Parent         `codec:"parent,omitempty"`
 
 	// OwnMAC is the port's address while MAC is that of the bare metal machine of Binding.
-	OwnMAC string `codec:"omac,omitempty" since:"15"`
+	OwnMAC string `codec:"omac,omitempty"`
 
 	// BalancerID is set on the port of a load balancer.
-	BalancerID structs.BalancerID `codec:"lb,omitempty" since:"16"`
+	BalancerID structs.BalancerID `codec:"lb,omitempty"`
 
 	// Deleted marks a port that was deleted while a guest has its interface. Users no longer see
 	// it, and it has no addresses and passes no packets. It stays bound until it is detached, because
@@ -174,7 +174,7 @@ type PortSpec struct {
 	// DefaultGroup puts the port into the default security group of its project.
 	DefaultGroup bool `codec:"dg,omitempty"`
 	// Entitled refuses the port unless it is still Entitled.
-	Entitled bool `codec:"ent,omitempty" since:"13,drop"`
+	Entitled bool `codec:"ent,omitempty"`
 }
 
 // PortCreateRequest creates all the ports or none.
@@ -187,7 +187,7 @@ type PortCreateRequest struct {
 // date. FixedIPs may have wishes as in PortSpec.
 type PortUpdateRequest struct {
 	Port     Port         `codec:"p"`
-	Entitled bool         `codec:"ent,omitempty" since:"13,drop"` // as in PortSpec
+	Entitled bool         `codec:"ent,omitempty"` // as in PortSpec
 	Now      structs.Time `codec:"now"`
 }
 

@@ -112,7 +112,7 @@ var PortForwardingPut = fsm.RegisterOnce(630, "port-forwarding-put",
 			made = append(made, v)
 		}
 		return made, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 func putForwarding(tx *state.Txn, v *PortForwarding, now structs.Time) error {
 	if err := stamp(v, GetPortForwarding(tx, v.ID), now); err != nil {
@@ -248,7 +248,7 @@ var PortForwardingDelete = fsm.RegisterOnce(631, "port-forwarding-delete",
 		}
 		deleteForwarding(tx, v, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 func deleteForwarding(tx *state.Txn, v *PortForwarding, now structs.Time) {
 	forwardingTable.Delete(tx, string(v.ID))

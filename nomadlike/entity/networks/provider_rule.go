@@ -57,7 +57,7 @@ var ProviderRulePut = fsm.RegisterOnce(632, "provider-rule-put",
 		}
 		providerRuleTable.Put(tx, v)
 		return v, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 // ProviderRuleDelete removes a provider rule.
 var ProviderRuleDelete = fsm.RegisterOnce(633, "provider-rule-delete",
@@ -66,4 +66,4 @@ var ProviderRuleDelete = fsm.RegisterOnce(633, "provider-rule-delete",
 			return fsm.None{}, structs.Errorf(structs.KindNotFound, "provider rule %q does not exist", r.Name)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})

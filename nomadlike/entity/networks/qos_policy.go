@@ -154,7 +154,7 @@ var QoSPolicyPut = fsm.RegisterOnce(634, "qos-policy-put",
 			made = append(made, v)
 		}
 		return made, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 func putQoSPolicy(tx *state.Txn, v *QoSPolicy, now structs.Time) error {
 	old := GetQoSPolicy(tx, v.ID)
@@ -191,7 +191,7 @@ var QoSPolicyDelete = fsm.RegisterOnce(635, "qos-policy-delete",
 				"floating IP.", v.ID)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 func deleteUnusedQoSPolicy(tx *state.Txn, v *QoSPolicy) (deleted bool) {
 	for range qosUsers(tx, v) {

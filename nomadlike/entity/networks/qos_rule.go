@@ -76,7 +76,7 @@ var QoSRulePut = fsm.RegisterOnce(636, "qos-rule-put", func(tx *state.Txn, r *Qo
 		made = append(made, v)
 	}
 	return made, nil
-}).Since(fsm.FormatNetworks)
+})
 
 func checkQoSRule(r state.Reader, v *QoSRule) error {
 	if GetQoSPolicy(r, v.PolicyID) == nil {
@@ -104,7 +104,7 @@ var QoSRuleDelete = fsm.RegisterOnce(637, "qos-rule-delete",
 		qosRuleTable.Delete(tx, string(v.ID))
 		sumQoSRules(tx, v.PolicyID, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 // sumQoSRules sets the limits of a policy after a change of its rules.
 func sumQoSRules(tx *state.Txn, id structs.QoSPolicyID, now structs.Time) {

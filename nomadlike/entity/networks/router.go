@@ -27,7 +27,7 @@ type Router struct {
 	ExternalID structs.NetworkID `codec:"ext,omitempty"` // external network of the gateway; "" without one
 	NoSNAT     bool              `codec:"nosnat,omitempty"`
 	// QoSPolicyID limits the bandwidth of the gateway.
-	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty" since:"13"`
+	QoSPolicyID structs.QoSPolicyID `codec:"qos,omitempty"`
 	// GatewayHostID is the host that translates the addresses of ports without a floating IP. The
 	// leader chooses it. GatewayGeneration rises with each choice.
 	GatewayHostID     structs.HostID `codec:"gwh,omitempty"`
@@ -35,7 +35,7 @@ type Router struct {
 	// Gateways counts the gateway ports that the router has had.
 	Gateways int `codec:"gws,omitempty"`
 	// Egress is empty if all subnets have EgressOpen and no Routes. EC2's route tables set it.
-	Egress []Egress `codec:"egress,omitempty" since:"12"`
+	Egress []Egress `codec:"egress,omitempty"`
 }
 
 // RouterSpec is a router to be created or changed.
@@ -46,13 +46,13 @@ type RouterSpec struct {
 	External    []FixedIP `codec:"ips,omitempty"`
 	SetExternal bool      `codec:"set,omitempty"`
 	// Entitled refuses a new gateway unless its network is still ExternalFor the project.
-	Entitled bool `codec:"ent,omitempty" since:"13,drop"`
+	Entitled bool `codec:"ent,omitempty"`
 }
 
 // RouterCreateRequest creates all the routers or none.
 type RouterCreateRequest struct {
 	Routers  []RouterSpec `codec:"r"`
-	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed Borrowed     `codec:"bor,omitempty"`
 	Now      structs.Time `codec:"now"`
 }
 
@@ -60,7 +60,7 @@ type RouterCreateRequest struct {
 // out of date.
 type RouterUpdateRequest struct {
 	RouterSpec
-	Borrowed Borrowed     `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed Borrowed     `codec:"bor,omitempty"`
 	Now      structs.Time `codec:"now"`
 }
 

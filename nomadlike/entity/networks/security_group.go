@@ -108,7 +108,7 @@ type SecurityGroupDeleteRequest struct {
 // SecurityGroupRuleCreateRequest creates all the rules or none.
 type SecurityGroupRuleCreateRequest struct {
 	Rules    []SecurityGroupRule `codec:"r"`
-	Borrowed Borrowed            `codec:"bor,omitempty" since:"13,drop"`
+	Borrowed Borrowed            `codec:"bor,omitempty"`
 	Now      structs.Time        `codec:"now"`
 }
 
@@ -428,7 +428,7 @@ var SecurityGroupRuleReplace = fsm.RegisterOnce(505, "security-group-rule-replac
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})
 
 // SecurityGroupRuleDelete removes a rule.
 var SecurityGroupRuleDelete = fsm.RegisterOnce(135, "security-group-rule-delete",

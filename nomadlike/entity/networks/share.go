@@ -204,7 +204,7 @@ var ShareCreate = fsm.RegisterOnce(600, "share-create", func(tx *state.Txn, r *S
 		made = append(made, v)
 	}
 	return made, nil
-}).Since(fsm.FormatNetworks)
+})
 
 // ShareChange changes or removes a share.
 var ShareChange = fsm.RegisterOnce(601, "share-change", func(tx *state.Txn, r *ShareChangeRequest) (*Share, error) {
@@ -224,4 +224,4 @@ var ShareChange = fsm.RegisterOnce(601, "share-change", func(tx *state.Txn, r *S
 		}
 	}
 	return &v, sharingOf(old).settle(tx, old.ObjectID, old.Target, r.Now)
-}).Since(fsm.FormatNetworks)
+})

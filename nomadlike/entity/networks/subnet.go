@@ -35,15 +35,15 @@ type Subnet struct {
 	ID        structs.SubnetID     `codec:"id"`
 	NetworkID structs.NetworkID    `codec:"net"`
 	CIDR      netip.Prefix         `codec:"cidr"` // host bits are 0
-	PoolID    structs.SubnetPoolID `codec:"pool,omitempty" since:"13"`
+	PoolID    structs.SubnetPoolID `codec:"pool,omitempty"`
 	// SegmentID is "", or the only segment of the network.
-	SegmentID structs.SegmentID `codec:"seg,omitempty" since:"13"`
+	SegmentID structs.SegmentID `codec:"seg,omitempty"`
 	// ServiceTypes are the device owners that get addresses without naming the subnet. Empty is all.
-	ServiceTypes []string       `codec:"serves,omitempty" since:"13"`
+	ServiceTypes []string       `codec:"serves,omitempty"`
 	Gateway      netip.Addr     `codec:"gw,omitempty"`
 	Pools        []AddressRange `codec:"pools,omitempty"` // sorted; without the gateway
 	// PublishFixedIPs gives the addresses of ports a DNSRecord.
-	PublishFixedIPs bool `codec:"dnsp,omitempty" since:"13"`
+	PublishFixedIPs bool `codec:"dnsp,omitempty"`
 	// NameServers replace the network's own DNS service. The address 0.0.0.0 or :: alone means
 	// none.
 	NameServers []netip.Addr `codec:"dns,omitempty"`
@@ -52,9 +52,9 @@ type Subnet struct {
 	RAMode      IPv6Mode     `codec:"ra,omitempty"`
 	AddressMode IPv6Mode     `codec:"mode,omitempty"`
 	// ProjectAddresses gives ports their ProjectAddress. It needs stateful DHCPv6 and a prefix of 64 bits.
-	ProjectAddresses bool `codec:"proja,omitempty" since:"15"`
+	ProjectAddresses bool `codec:"proja,omitempty"`
 	// DHCPOptions are for IPv4. Those of a port replace them.
-	DHCPOptions []DHCPOption `codec:"dhcp,omitempty" since:"12"`
+	DHCPOptions []DHCPOption `codec:"dhcp,omitempty"`
 }
 
 // IPVersion returns 4 or 6.
@@ -81,8 +81,8 @@ func (s *Subnet) usable(a netip.Addr) bool {
 type SubnetCreateRequest struct {
 	Subnets []Subnet `codec:"s"`
 	// AnyPrefix has the subnets whose CIDRs only give the length of one to choose from their pools.
-	AnyPrefix []structs.SubnetID `codec:"any,omitempty" since:"13"`
-	Borrowed  Borrowed           `codec:"bor,omitempty" since:"13,drop"`
+	AnyPrefix []structs.SubnetID `codec:"any,omitempty"`
+	Borrowed  Borrowed           `codec:"bor,omitempty"`
 	Now       structs.Time       `codec:"now"`
 }
 

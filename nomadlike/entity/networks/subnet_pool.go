@@ -145,7 +145,7 @@ var SubnetPoolPut = fsm.RegisterOnce(604, "subnet-pool-put",
 			all = append(all, &r.Pools[i])
 		}
 		return all, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 func putPool(tx *state.Txn, p *SubnetPool, now structs.Time) error {
 	set, old := PrefixSet(p.Prefixes, nil), GetSubnetPool(tx, p.ID)
@@ -227,7 +227,7 @@ var SubnetPoolDelete = fsm.RegisterOnce(605, "subnet-pool-delete",
 				"allocations.")
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 // deleteUnusedPool removes a pool unless it has subnets, and reports whether it did.
 func deleteUnusedPool(tx *state.Txn, p *SubnetPool) bool {
@@ -278,4 +278,4 @@ var SubnetOnboard = fsm.RegisterOnce(606, "subnet-onboard",
 			subnetTable.Put(tx, s)
 		}
 		return moved, nil
-	}).Since(fsm.FormatNetworks)
+	})

@@ -31,7 +31,7 @@ var TopologyClaim = fsm.RegisterOnce(607, "topology-claim", func(tx *state.Txn, 
 	}
 	topologyTable.Put(tx, v)
 	return fsm.None{}, nil
-}).Since(fsm.FormatNetworks)
+})
 
 // dropTopology forgets the topology of a network that is being deleted.
 func dropTopology(tx *state.Txn, n *Network) {

@@ -139,7 +139,7 @@ var TrunkPut = fsm.RegisterOnce(638, "trunk-put", func(tx *state.Txn, r *TrunkPu
 		made = append(made, v)
 	}
 	return made, nil
-}).Since(fsm.FormatNetworks)
+})
 
 var subportRemoved []func(tx *state.Txn, parent, subport *Port)
 
@@ -334,7 +334,7 @@ var TrunkDelete = fsm.RegisterOnce(639, "trunk-delete",
 		}
 		deleteTrunk(tx, v, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatNetworks)
+	})
 
 func deleteTrunk(tx *state.Txn, v *Trunk, now structs.Time) {
 	for _, s := range v.Subports {

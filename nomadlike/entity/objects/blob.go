@@ -70,7 +70,7 @@ type Piece struct {
 	Size     int64  `codec:"s"`
 	Checksum string `codec:"c,omitempty"` // of a part, in the algorithm of its object
 	// Key is set if the blob is encrypted. Size is then that of the plain data.
-	Key []byte `codec:"k,omitempty" since:"18"`
+	Key []byte `codec:"k,omitempty"`
 }
 
 // An encrypted blob is a series of packages. Each but the last has PackageSize bytes of data.
@@ -192,7 +192,7 @@ var SessionOpen = fsm.RegisterOnce(540, "object-session-open", func(tx *state.Tx
 	}
 	sessionTable.Put(tx, s)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // SessionSettle sets Next and Pending of a session. A blob that is settled stays so.
 var SessionSettle = fsm.Register(541, "object-session-settle", func(tx *state.Txn, s *Session) (fsm.None, error) {
@@ -201,10 +201,10 @@ var SessionSettle = fsm.Register(541, "object-session-settle", func(tx *state.Tx
 		sessionTable.Put(tx, s)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // SessionEnd removes the session with an ID, which settles all of its blobs.
 var SessionEnd = fsm.Register(542, "object-session-end", func(tx *state.Txn, s *Session) (fsm.None, error) {
 	sessionTable.Delete(tx, s.ID)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})

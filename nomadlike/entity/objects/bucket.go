@@ -23,11 +23,11 @@ type Bucket struct {
 	// Lifecycle is the document that Expiry is from. Clients compare it with the one that they have sent.
 	Lifecycle   string       `codec:"doc,omitempty"`
 	PublicBlock *PublicBlock `codec:"block,omitempty"`
-	Versioning  Versioning   `codec:"ver,omitempty" since:"18"`
-	Ownership   Ownership    `codec:"own,omitempty" since:"18"`
-	Encryption  *Encryption  `codec:"enc,omitempty" since:"18"`
+	Versioning  Versioning   `codec:"ver,omitempty"`
+	Ownership   Ownership    `codec:"own,omitempty"`
+	Encryption  *Encryption  `codec:"enc,omitempty"`
 	// AccelerationOff says that a client has suspended the transfer acceleration, which is never on.
-	AccelerationOff bool `codec:"acc,omitempty" since:"18"`
+	AccelerationOff bool `codec:"acc,omitempty"`
 }
 
 // Ownership says which rights other projects can have in a bucket. The zero value works as ObjectWriter.
@@ -78,9 +78,9 @@ type ExpiryRule struct {
 	UploadDays int          `codec:"ud,omitempty"`
 	// A version is removed NoncurrentDays after it was superseded, unless it is among the KeepNoncurrent newest
 	// such versions of its key.
-	NoncurrentDays int  `codec:"nd,omitempty" since:"18"`
-	KeepNoncurrent int  `codec:"nk,omitempty" since:"18"`
-	LoneMarkers    bool `codec:"lm,omitempty" since:"18"` // removes delete markers that hide no version
+	NoncurrentDays int  `codec:"nd,omitempty"`
+	KeepNoncurrent int  `codec:"nk,omitempty"`
+	LoneMarkers    bool `codec:"lm,omitempty"` // removes delete markers that hide no version
 }
 
 // BucketRef names a bucket in a request. A missing bucket, or a later one of that name, is ErrNoBucket.
@@ -121,7 +121,7 @@ func (ref BucketRef) find(r state.Reader) (*Bucket, error) {
 }
 
 // BucketCreate applies a BucketCreateRequest.
-var BucketCreate = fsm.RegisterOnce(543, "bucket-create", createBucket).Since(fsm.FormatAWS)
+var BucketCreate = fsm.RegisterOnce(543, "bucket-create", createBucket)
 
 func createBucket(tx *state.Txn, r *BucketCreateRequest) (none fsm.None, err error) {
 	b := r.Bucket
@@ -145,7 +145,7 @@ var BucketUpdate = fsm.RegisterOnce(544, "bucket-update", func(tx *state.Txn, b 
 	}
 	bucketTable.Put(tx, b)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})
 
 // BucketDelete removes a bucket with its uploads. One that has objects or versions is KindConflict.
 var BucketDelete = fsm.RegisterOnce(545, "bucket-delete", func(tx *state.Txn, ref *BucketRef) (fsm.None, error) {
@@ -165,4 +165,4 @@ var BucketDelete = fsm.RegisterOnce(545, "bucket-delete", func(tx *state.Txn, re
 	}
 	bucketTable.Delete(tx, b.Name)
 	return fsm.None{}, nil
-}).Since(fsm.FormatAWS)
+})

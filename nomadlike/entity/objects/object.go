@@ -23,7 +23,7 @@ type Properties struct {
 	Tags    []Pair  `codec:"t,omitempty"`
 	Grants  []Grant `codec:"g,omitempty"`
 	// Encrypted says that each piece with data has a key. It never changes.
-	Encrypted bool `codec:"enc,omitempty" since:"18"`
+	Encrypted bool `codec:"enc,omitempty"`
 }
 
 // recordUnit is the number of bytes in a record that count as one more object.
@@ -59,10 +59,10 @@ type Object struct {
 	UploadID string       `codec:"u,omitempty"` // "" unless the data was uploaded in parts
 
 	// The state machine sets the following fields. They are zero for what was written before Versioning was set.
-	VersionID  string       `codec:"v,omitempty" since:"18"`   // "" for the null version
-	Sequence   int64        `codec:"seq,omitempty" since:"18"` // is greater for later versions
-	Superseded structs.Time `codec:"sup,omitempty" since:"18"` // 0 for the latest version of the key
-	Marker     bool         `codec:"dm,omitempty" since:"18"`  // a delete marker, which has no data
+	VersionID  string       `codec:"v,omitempty"`   // "" for the null version
+	Sequence   int64        `codec:"seq,omitempty"` // is greater for later versions
+	Superseded structs.Time `codec:"sup,omitempty"` // 0 for the latest version of the key
+	Marker     bool         `codec:"dm,omitempty"`  // a delete marker, which has no data
 }
 
 // Amount returns what the object counts in quotas. o may be nil.
@@ -117,14 +117,14 @@ type UpdateRequest struct {
 	Key     string    `codec:"k"`
 	Index   uint64    `codec:"i"`
 	Limits  Limits    `codec:"l"`
-	Version string    `codec:"v,omitempty" since:"18"` // "" is the current one
+	Version string    `codec:"v,omitempty"` // "" is the current one
 }
 
 // Deletion is an object to delete. In a bucket with Versioning it adds a delete marker, unless it names a Version.
 type Deletion struct {
 	Key     string    `codec:"k"`
 	If      Condition `codec:"if"`
-	Version string    `codec:"v,omitempty" since:"18"`
+	Version string    `codec:"v,omitempty"`
 }
 
 // DeleteRequest removes objects. With a BucketIndex, the error is structs.IsChanged if the bucket has another.
@@ -133,8 +133,8 @@ type DeleteRequest struct {
 	BucketIndex uint64     `codec:"i,omitempty"`
 	Objects     []Deletion `codec:"o"`
 	// Delete markers need Now. Limits may be nil.
-	Now    structs.Time `codec:"at,omitempty" since:"18,drop"`
-	Limits *Limits      `codec:"l,omitempty" since:"18,drop"`
+	Now    structs.Time `codec:"at,omitempty"`
+	Limits *Limits      `codec:"l,omitempty"`
 }
 
 // DeleteResult has the positions in the request of the objects that have failed their condition.
@@ -196,7 +196,7 @@ var Put = fsm.RegisterOnce(546, "object-put", func(tx *state.Txn, r *PutRequest)
 		more = o.Amount()
 	}
 	return PutResult{o.VersionID}, r.Limits.charge(tx, b.ProjectID, more)
-}).Since(fsm.FormatAWS)
+})
 
 // Update applies an UpdateRequest.
 var Update = fsm.RegisterOnce(547, "object-update", func(tx *state.Txn, r *UpdateRequest) (fsm.None, error) {
@@ -212,10 +212,10 @@ var Update = fsm.RegisterOnce(547, "object-update", func(tx *state.Txn, r *Updat
 	o.Properties = r.Properties
 	putRecord(tx, &o)
 	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, o.Amount().Minus(old.Amount()))
-}).Since(fsm.FormatAWS)
+})
 
 // Delete applies a DeleteRequest.
-var Delete = fsm.RegisterOnce(548, "object-delete", deleteObjects).Since(fsm.FormatAWS)
+var Delete = fsm.RegisterOnce(548, "object-delete", deleteObjects)
 
 func deleteObjects(tx *state.Txn, r *DeleteRequest) (result DeleteResult, err error) {
 	b, err := r.Bucket.find(tx)

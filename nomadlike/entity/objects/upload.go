@@ -33,7 +33,7 @@ type Part struct {
 	ETag     string       `codec:"e"`
 	Checksum Checksum     `codec:"c"`
 	Modified structs.Time `codec:"at"`
-	Key      []byte       `codec:"k,omitempty" since:"18"` // that of Piece
+	Key      []byte       `codec:"k,omitempty"` // that of Piece
 }
 
 // Amount returns what the part counts in quotas. p may be nil.
@@ -135,7 +135,7 @@ func removeUpload(tx *state.Txn, b *Bucket, u *Upload) {
 }
 
 // UploadCreate applies an UploadCreateRequest.
-var UploadCreate = fsm.RegisterOnce(549, "object-upload-create", createUpload).Since(fsm.FormatAWS)
+var UploadCreate = fsm.RegisterOnce(549, "object-upload-create", createUpload)
 
 func createUpload(tx *state.Txn, r *UploadCreateRequest) (fsm.None, error) {
 	b, err := r.Bucket.find(tx)
@@ -165,10 +165,10 @@ var PartPut = fsm.RegisterOnce(550, "object-part-put", func(tx *state.Txn, r *Pa
 	partTable.Put(tx, &p)
 	uploadTable.Put(tx, new(*u))
 	return fsm.None{}, r.Limits.charge(tx, b.ProjectID, p.Amount().Minus(old.Amount()))
-}).Since(fsm.FormatAWS)
+})
 
 // UploadComplete applies a CompleteRequest. It never adds to the usage, so no quota refuses it.
-var UploadComplete = fsm.RegisterOnce(551, "object-upload-complete", completeUpload).Since(fsm.FormatAWS)
+var UploadComplete = fsm.RegisterOnce(551, "object-upload-complete", completeUpload)
 
 func completeUpload(tx *state.Txn, r *CompleteRequest) (none PutResult, err error) {
 	b, u, err := r.Upload.find(tx)
@@ -208,4 +208,4 @@ var UploadAbort = fsm.RegisterOnce(552, "object-upload-abort", func(tx *state.Tx
 		removeUpload(tx, b, u)
 	}
 	return fsm.None{}, err
-}).Since(fsm.FormatAWS)
+})

@@ -40,7 +40,7 @@ var Purge = fsm.RegisterOnce(880, "project-purge", func(tx *state.Txn, r *PurgeR
 		}
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})
 
 // CheckPurge returns the refusal of Purge, if any.
 func CheckPurge(r state.Reader, id structs.ProjectID) error {

@@ -41,4 +41,4 @@ var SetAggregates = fsm.RegisterOnce(243, "provider-set-aggregates",
 			instances.RaiseProviderGeneration(tx, v.ID)
 		}
 		return Get(tx, v.ID), nil
-	}).Since(fsm.FormatPlacement)
+	})

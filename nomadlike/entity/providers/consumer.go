@@ -187,12 +187,12 @@ var Release = fsm.RegisterOnce(251, "allocations-delete", func(tx *state.Txn, r 
 		return fsm.None{}, checkForeign(tx, r.ID)
 	}
 	return fsm.None{}, structs.Errorf(structs.KindNotFound, "No allocations for consumer '%s'", r.ID)
-}).Since(fsm.FormatPlacement)
+})
 
 // Allocate replaces allocations and inventories, all or none.
 var Allocate = fsm.RegisterOnce(252, "allocations-set", func(tx *state.Txn, r *AllocateRequest) (fsm.None, error) {
 	return fsm.None{}, allocate(tx, r)
-}).Since(fsm.FormatPlacement)
+})
 
 // The state machine's work for a request grows with the product of these limits.
 const (

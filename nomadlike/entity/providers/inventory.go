@@ -35,7 +35,7 @@ var SetInventories = fsm.RegisterOnce(250, "provider-set-inventories",
 			return nil, err
 		}
 		return Get(tx, r.Inventories.ID), nil
-	}).Since(fsm.FormatPlacement)
+	})
 
 func setInventories(tx *state.Txn, in *Inventories, now structs.Time) error {
 	v, err := Current(tx, in.ID, in.Generation)

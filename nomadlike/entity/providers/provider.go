@@ -241,7 +241,7 @@ var Create = fsm.RegisterOnce(240, "provider-create", func(tx *state.Txn, r *Cre
 	}
 	providerTable.Put(tx, &Provider{ID: r.ID, Name: r.Name, ParentID: r.ParentID, UpdatedAt: r.Now})
 	return Get(tx, r.ID), nil
-}).Since(fsm.FormatPlacement)
+})
 
 // Update renames or moves a provider. As in Placement, the generation stays.
 var Update = fsm.RegisterOnce(241, "provider-update", func(tx *state.Txn, r *UpdateRequest) (*View, error) {
@@ -270,7 +270,7 @@ var Update = fsm.RegisterOnce(241, "provider-update", func(tx *state.Txn, r *Upd
 	}
 	change(tx, v, r.Now, func(p *Provider) { p.Name, p.ParentID = r.Name, v.ParentID })
 	return Get(tx, r.ID), nil
-}).Since(fsm.FormatPlacement)
+})
 
 func checkMove(tx *state.Txn, v *View, r *UpdateRequest) error {
 	why := parentRefused(tx, v.ID, r.ParentID)
@@ -304,7 +304,7 @@ var Delete = fsm.RegisterOnce(242, "provider-delete", func(tx *state.Txn, r *Del
 			"It is a compute host. Delete its compute service instead.", r.ID)
 	}
 	return fsm.None{}, Remove(tx, r.ID)
-}).Since(fsm.FormatPlacement)
+})
 
 // Remove deletes the records of a provider, or of a host without claims. It returns KindConflict if
 // the provider has children or allocations.

@@ -64,7 +64,7 @@ func removeClass(tx *state.Txn, name, verb string) error {
 // CreateClass creates a custom resource class, and reports whether it is new.
 var CreateClass = fsm.RegisterOnce(247, "resource-class-create", func(tx *state.Txn, r *NameRequest) (bool, error) {
 	return createName(tx, classTable, r.Name), nil
-}).Since(fsm.FormatPlacement)
+})
 
 // RenameClass renames a custom resource class.
 var RenameClass = fsm.RegisterOnce(248, "resource-class-rename",
@@ -79,9 +79,9 @@ var RenameClass = fsm.RegisterOnce(248, "resource-class-rename",
 			return fsm.None{}, conflict("Resource class already exists: %s", r.NewName)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatPlacement)
+	})
 
 // DeleteClass deletes a custom resource class.
 var DeleteClass = fsm.RegisterOnce(249, "resource-class-delete", func(tx *state.Txn, r *NameRequest) (fsm.None, error) {
 	return fsm.None{}, removeClass(tx, r.Name, "delete")
-}).Since(fsm.FormatPlacement)
+})

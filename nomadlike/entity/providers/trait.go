@@ -76,7 +76,7 @@ func TraitsInUse(r state.Reader) map[string]bool {
 // CreateTrait creates a custom trait, and reports whether it is new.
 var CreateTrait = fsm.RegisterOnce(244, "trait-create", func(tx *state.Txn, r *NameRequest) (bool, error) {
 	return createName(tx, traitTable, r.Name), nil
-}).Since(fsm.FormatPlacement)
+})
 
 func createName(tx *state.Txn, table *state.Table[CustomName], name string) bool {
 	if table.Get(tx, name) != nil {
@@ -95,7 +95,7 @@ var DeleteTrait = fsm.RegisterOnce(245, "trait-delete", func(tx *state.Txn, r *N
 		return fsm.None{}, structs.Errorf(structs.KindNotFound, "No such trait(s): %s.", r.Name)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatPlacement)
+})
 
 // SetTraits replaces the traits of a provider. As in Placement, the generation stays if they do.
 var SetTraits = fsm.RegisterOnce(246, "provider-set-traits", func(tx *state.Txn, r *SetTraitsRequest) (*View, error) {
@@ -125,4 +125,4 @@ var SetTraits = fsm.RegisterOnce(246, "provider-set-traits", func(tx *state.Txn,
 		instances.RaiseProviderGeneration(tx, v.ID)
 	}
 	return Get(tx, v.ID), nil
-}).Since(fsm.FormatPlacement)
+})

@@ -67,7 +67,7 @@ func CopiedAt(r state.Reader) structs.Time {
 }
 
 // Replicate changes this region's copy of the shared tables.
-var Replicate = fsm.RegisterOnce(706, "identity-replicate", applyReplicate).Since(fsm.FormatRegions)
+var Replicate = fsm.RegisterOnce(706, "identity-replicate", applyReplicate)
 
 func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 	if r.Number == 0 {

@@ -25,9 +25,9 @@ type Federation struct {
 	// Keystone is set if an external Keystone has the identities. Regions then copy the list of regions, but no users.
 	Keystone bool `codec:"keystone,omitempty"`
 	// Restores has the last points at which the original may have gone back, the oldest first.
-	Restores []Restore `codec:"restores,omitempty" since:"16,drop"`
+	Restores []Restore `codec:"restores,omitempty"`
 	// Removed has the regions that were removed and have not joined again.
-	Removed []string `codec:"removed,omitempty" since:"16,drop"`
+	Removed []string `codec:"removed,omitempty"`
 }
 
 // Version names a state of the shared tables.
@@ -57,7 +57,7 @@ type PromoteRequest struct {
 	From uint64       `codec:"from"`
 	Now  structs.Time `codec:"now"`
 	// Remove, if set, repeats a removal that this region's copy has missed.
-	Remove *RemoveRequest `codec:"remove,omitempty" since:"16"`
+	Remove *RemoveRequest `codec:"remove,omitempty"`
 }
 
 const only = "federation" // the id in a table with one record
@@ -167,4 +167,4 @@ var Promote = fsm.RegisterOnce(700, "region-promote", func(tx *state.Txn, r *Pro
 		return change(applyRemove)(tx, r.Remove)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatRegions)
+})

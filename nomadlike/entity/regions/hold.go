@@ -122,4 +122,4 @@ var HoldPut = fsm.RegisterOnce(881, "identity-hold", func(tx *state.Txn, h *Hold
 	}
 	holdTable.Put(tx, h)
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})

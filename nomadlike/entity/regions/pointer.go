@@ -96,7 +96,7 @@ var OrderCreate = fsm.RegisterOnce(720, "region-order-create",
 		}
 		orderTable.Put(tx, o)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRegions)
+	})
 
 // OrderSettle records the answer to an order. A second answer has no effect.
 var OrderSettle = fsm.Register(721, "region-order-settle",
@@ -115,7 +115,7 @@ var OrderSettle = fsm.Register(721, "region-order-settle",
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRegions)
+	})
 
 // PointerDelete removes pointers.
 var PointerDelete = fsm.Register(722, "instance-pointer-delete",
@@ -124,4 +124,4 @@ var PointerDelete = fsm.Register(722, "instance-pointer-delete",
 			pointerTable.Delete(tx, string(id))
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRegions)
+	})

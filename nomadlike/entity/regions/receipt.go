@@ -56,4 +56,4 @@ var OrderRefuse = fsm.Register(723, "region-order-refuse",
 			return first, nil
 		}
 		return &r.Receipt, PutReceipt(tx, &r.Receipt)
-	}).Since(fsm.FormatRegions)
+	})

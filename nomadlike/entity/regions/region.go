@@ -119,10 +119,10 @@ var Update = fsm.RegisterOnce(701, "region-update", change(func(tx *state.Txn, r
 		v.Servers = in.Servers
 	}
 	return fsm.None{}, put(tx, &v)
-})).Since(fsm.FormatRegions)
+}))
 
 // Remove removes a region, and the tokens with which it could join again.
-var Remove = fsm.RegisterOnce(702, "region-remove", change(applyRemove)).Since(fsm.FormatRegions)
+var Remove = fsm.RegisterOnce(702, "region-remove", change(applyRemove))
 
 func applyRemove(tx *state.Txn, r *RemoveRequest) (fsm.None, error) {
 	if _, err := Find(tx, r.Name); err != nil {

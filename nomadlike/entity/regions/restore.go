@@ -110,4 +110,4 @@ var Offer = fsm.RegisterOnce(940, "identity-offer", func(tx *state.Txn, r *Offer
 	}
 	putOffer(tx)
 	return fsm.None{}, nil
-}).Since(fsm.FormatOwners)
+})

@@ -83,7 +83,7 @@ var TokenCreate = fsm.RegisterOnce(703, "region-token-create",
 		dropTokens(tx, func(t *Token) bool { return t.ExpiresAt <= r.Now || t.Region == r.Token.Region })
 		tokenTable.Put(tx, &r.Token)
 		return fsm.None{}, requireRoom(tx, r.Token.Region)
-	})).Since(fsm.FormatRegions)
+	}))
 
 func requireRoom(r state.Reader, name string) error {
 	for other := range All(r) {
@@ -160,7 +160,7 @@ var Admit = fsm.RegisterOnce(704, "region-admit", func(tx *state.Txn, r *AdmitRe
 	forgetRemoval(tx, r.Applicant.Region.Name)
 	countChange(tx)
 	return fsm.None{}, put(tx, &r.Applicant.Region)
-}).Since(fsm.FormatRegions)
+})
 
 func forgetRemoval(tx *state.Txn, name string) {
 	f := *GetFederation(tx)
@@ -185,4 +185,4 @@ var Join = fsm.RegisterOnce(705, "region-join", func(tx *state.Txn, r *JoinReque
 		regionTable.Put(tx, &r.Regions[i])
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatRegions)
+})

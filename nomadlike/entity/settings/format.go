@@ -47,4 +47,4 @@ var FormatRaise = fsm.Register(170, "format-raise", func(tx *state.Txn, r *Forma
 		Convert(tx, old)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatTrust)
+})

@@ -37,25 +37,25 @@ type ClusterSettings struct {
 	MetricMissing   *float64 `codec:"mm,omitempty"` // weight of such a host; nil selects the default
 
 	// StopOnPartition makes stop the default partition policy of new instances.
-	StopOnPartition bool `codec:"pstop,omitempty" since:"2"`
+	StopOnPartition bool `codec:"pstop,omitempty"`
 	// RestartAfterFence has the leader evacuate the instances of a fenced host whose data survives.
-	RestartAfterFence bool `codec:"raf,omitempty" since:"16,drop"`
+	RestartAfterFence bool `codec:"raf,omitempty"`
 	// PCIAliases has the devices that flavors can ask for, by name.
-	PCIAliases map[string][]hardware.Selector `codec:"pci,omitempty" since:"3"`
+	PCIAliases map[string][]hardware.Selector `codec:"pci,omitempty"`
 
 	// IsolatedImages run only on the IsolatedHosts, which take no other image unless SharedIsolatedHosts
 	// is set. Hosts are named, and images have their ids.
-	IsolatedHosts       []string `codec:"isoh,omitempty" since:"9"`
-	IsolatedImages      []string `codec:"isoi,omitempty" since:"9"`
-	SharedIsolatedHosts bool     `codec:"isos,omitempty" since:"9"`
+	IsolatedHosts       []string `codec:"isoh,omitempty"`
+	IsolatedImages      []string `codec:"isoi,omitempty"`
+	SharedIsolatedHosts bool     `codec:"isos,omitempty"`
 	// CustomFilters has the operator's expressions by name. A host must make all of them true.
-	CustomFilters map[string]string `codec:"cf,omitempty" since:"9"`
+	CustomFilters map[string]string `codec:"cf,omitempty"`
 	// ImagePropertyWeights has the properties that ImagePropertiesWeigher counts; empty counts each once.
-	ImagePropertyWeights map[string]float64 `codec:"ipw,omitempty" since:"9"`
+	ImagePropertyWeights map[string]float64 `codec:"ipw,omitempty"`
 	// HostSubsetSize is the number of best hosts of which the scheduler takes any; 0 is 1.
-	HostSubsetSize int `codec:"subset,omitempty" since:"9"`
+	HostSubsetSize int `codec:"subset,omitempty"`
 	// MaxAttempts is the number of hosts on which an operation is tried; 0 selects the default.
-	MaxAttempts int `codec:"attempts,omitempty" since:"9"`
+	MaxAttempts int `codec:"attempts,omitempty"`
 }
 
 // ClusterSettingsKey is the id of the only record.

@@ -8,4 +8,4 @@ import (
 // StateCheck makes every server hash its state at the same index. It changes nothing.
 var StateCheck = fsm.Register(174, "state-check", func(*state.Txn, *fsm.None) (fsm.Checkpoint, error) {
 	return fsm.Checkpoint{}, nil
-}).Since(fsm.FormatTrust)
+})

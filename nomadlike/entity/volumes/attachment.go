@@ -37,7 +37,7 @@ type Attachment struct {
 	CreatedAt  structs.Time `codec:"created"`
 	AttachedAt structs.Time `codec:"attached,omitempty"`
 	// External says that the volume is one of an external service; see ExternalDisk.
-	External bool `codec:"x,omitempty" since:"6"`
+	External bool `codec:"x,omitempty"`
 }
 
 var attachmentTable = state.NewTable("volume_attachments",

@@ -39,7 +39,7 @@ type Backup struct {
 	CreatedAt  structs.Time     `codec:"created"`
 	UpdatedAt  structs.Time     `codec:"updated"`
 	// Staged is constant; nil unless the backup only carries a snapshot to another volume.
-	Staged *Staged `codec:"stg,omitempty" since:"16"`
+	Staged *Staged `codec:"stg,omitempty"`
 }
 
 // ImageID returns the image that has the backup's data.
@@ -105,7 +105,7 @@ type BackupCreateRequest struct {
 	InUse       bool   `codec:"iu,omitempty"`
 	Incremental bool   `codec:"inc,omitempty"`
 	// Owner is the project that gets the backup; "" is that of the volume.
-	Owner structs.ProjectID `codec:"own,omitempty" since:"16,drop"`
+	Owner structs.ProjectID `codec:"own,omitempty"`
 }
 
 // BackupCreate makes a backup.
@@ -265,7 +265,7 @@ var BackupDelete = fsm.RegisterOnce(310, "volume-backup-delete",
 		}
 		removeBackup(tx, b)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatVolumes)
+	})
 
 func removeBackup(tx *state.Txn, b *Backup) {
 	backupTable.Delete(tx, string(b.ID))

@@ -89,7 +89,7 @@ type BackupImportRequest struct {
 
 // BackupImport adds an available backup within its project's quota. Several backups may share their
 // data, which stays until the last of them is deleted.
-var BackupImport = fsm.RegisterOnce(995, "volume-backup-import", importBackup).Since(fsm.FormatOwners)
+var BackupImport = fsm.RegisterOnce(995, "volume-backup-import", importBackup)
 
 func importBackup(tx *state.Txn, r *BackupImportRequest) (fsm.None, error) {
 	record := &r.Record

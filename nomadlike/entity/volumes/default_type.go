@@ -58,4 +58,4 @@ var DefaultTypeSet = register(438, "volume-default-type-set",
 			defaultTable.Put(tx, &ProjectDefault{ProjectID: r.ProjectID, TypeID: r.TypeID})
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatGroups)
+	})

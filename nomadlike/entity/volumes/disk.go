@@ -34,7 +34,7 @@ type Disk struct {
 // Pending is the request to attach, detach or swap a volume.
 type Pending struct {
 	Detach    bool           `codec:"d,omitempty"`
-	Swap      bool           `codec:"s,omitempty" since:"6"`
+	Swap      bool           `codec:"s,omitempty"`
 	UserID    structs.UserID `codec:"u"`
 	RequestID string         `codec:"r"`
 }
@@ -48,7 +48,7 @@ type DiskSpec struct {
 	Disk     Disk             `codec:"d"`
 	// External replaces VolumeID and New for a volume of an external service. AttachmentID is then that
 	// of a reserved ExternalDisk.
-	External *ExternalVolume `codec:"x,omitempty" since:"6"`
+	External *ExternalVolume `codec:"x,omitempty"`
 }
 
 // Instance is an instance as its volumes know it.

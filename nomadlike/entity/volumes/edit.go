@@ -84,5 +84,5 @@ func (e *Edit) apply(name, description **string, metadata *map[string]string) er
 // register registers a command of this package that is not repeated.
 func register[Req, Resp any](t fsm.Type, name string, apply func(*state.Txn, *Req) (Resp, error)) fsm.Command[Req,
 	Resp] {
-	return fsm.RegisterOnce(t, name, apply).Since(fsm.FormatVolumes)
+	return fsm.RegisterOnce(t, name, apply)
 }

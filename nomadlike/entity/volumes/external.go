@@ -288,7 +288,7 @@ type ExternalConnectRequest struct {
 	// Withdraw removes the connection, so that the next request gets a new one. Only servers set it.
 	Withdraw bool `codec:"w,omitempty"`
 	// KnowsNFS is set by hosts that can read ConnectionInfo.NFS.
-	KnowsNFS bool `codec:"nfs,omitempty" since:"11,drop"`
+	KnowsNFS bool `codec:"nfs,omitempty"`
 }
 
 // Check returns the refusal of the request, or nil.
@@ -322,7 +322,7 @@ var ExternalConnect = registerExternal(373, "external-disk-connect", func(tx *st
 func registerExternal[Req any](t fsm.Type, name string, apply func(*state.Txn, *Req) error) fsm.Command[Req, fsm.None] {
 	return fsm.RegisterOnce(t, name, func(tx *state.Txn, r *Req) (fsm.None, error) {
 		return fsm.None{}, apply(tx, r)
-	}).Since(fsm.FormatStores)
+	})
 }
 
 // ExternalGrace is how long a released disk is kept after it was settled. The leader then looks again,

@@ -252,7 +252,7 @@ var VolumeFollow = fsm.Register(1005, "volume-follow", func(tx *state.Txn, r *Fo
 		}
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatLocality)
+})
 
 func beginFollowing(tx *state.Txn, v *Volume, now structs.Time) {
 	leaving, why := v.planFollow(tx, now)

@@ -130,7 +130,7 @@ var GroupCreate = register(432, "volume-group-create", func(tx *state.Txn, r *Gr
 	}
 	groupTable.Put(tx, g)
 	return g, nil
-}).Since(fsm.FormatGroups)
+})
 
 // GroupUpdateRequest changes a group. Its volumes change only while it is available and no snapshot
 // of it is being taken.
@@ -169,7 +169,7 @@ var GroupUpdate = register(433, "volume-group-update", func(tx *state.Txn, r *Gr
 		return fsm.None{}, err
 	}
 	return fsm.None{}, removeMembers(tx, r)
-}).Since(fsm.FormatGroups)
+})
 
 func addMembers(tx *state.Txn, r *GroupUpdateRequest) error {
 	for _, id := range r.Add {
@@ -254,7 +254,7 @@ var GroupDelete = register(434, "volume-group-delete", func(tx *state.Txn, r *Gr
 	}
 	settleGroup(tx, g.ID, r.Now)
 	return fsm.None{}, nil
-}).Since(fsm.FormatGroups)
+})
 
 // settleGroup does what follows for a group from the state of its volumes. It ignores a missing group. It
 // may change any of the volumes, and is then called again.

@@ -92,7 +92,7 @@ var GroupSnapshotCreate = register(435, "volume-group-snapshot-create",
 		}
 		startSnapshot(tx, s, r.Now)
 		return s, nil
-	}).Since(fsm.FormatGroups)
+	})
 
 // addGroupSnapshot stores a group snapshot with its snapshots and jobs. The caller must call startSnapshot.
 func addGroupSnapshot(tx *state.Txn, s *GroupSnapshot, requestID string, now structs.Time) error {
@@ -193,7 +193,7 @@ type GroupSnapshotRequest struct {
 var GroupSnapshotDelete = register(436, "volume-group-snapshot-delete",
 	func(tx *state.Txn, r *GroupSnapshotRequest) (fsm.None, error) {
 		return fsm.None{}, deleteGroupSnapshot(tx, r.ID, r.RequestID, r.Now)
-	}).Since(fsm.FormatGroups)
+	})
 
 // GroupSnapshotReset overwrites the status of a group snapshot. One that is being taken fails first.
 var GroupSnapshotReset = register(437, "volume-group-snapshot-reset",
@@ -209,7 +209,7 @@ var GroupSnapshotReset = register(437, "volume-group-snapshot-reset",
 			changeGroupSnapshot(tx, r.ID, func(s *GroupSnapshot) { s.Status = r.Status })
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatGroups)
+	})
 
 // deleteGroupSnapshot changes nothing if it fails.
 func deleteGroupSnapshot(tx *state.Txn, id, requestID string, now structs.Time) error {

@@ -69,7 +69,7 @@ var GroupTypeWrite = register(430, "volume-group-type-write",
 		}
 		groupTypeTable.Put(tx, &t)
 		return &t, nil
-	}).Since(fsm.FormatGroups)
+	})
 
 // GroupTypeDeleteRequest deletes a group type. One that a group has is KindInvalid.
 type GroupTypeDeleteRequest struct {
@@ -86,4 +86,4 @@ var GroupTypeDelete = register(431, "volume-group-type-delete",
 			return fsm.None{}, NotFound("Group type", r.ID)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatGroups)
+	})

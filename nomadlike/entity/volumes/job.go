@@ -61,7 +61,7 @@ type Job struct {
 	ImageID  structs.ImageID  `codec:"i,omitempty"`
 	BackupID structs.BackupID `codec:"b,omitempty"`
 	// Saved is the disk in a backup target that JobSave writes, or that JobCreate reads.
-	Saved *SavedDisk `codec:"svd,omitempty" since:"16"`
+	Saved *SavedDisk `codec:"svd,omitempty"`
 	Hints *Hints     `codec:"h,omitempty"` // of JobCreate
 	Zone  string     `codec:"z,omitempty"` // that the user of JobCreate asked for
 	// Failed are the hosts on which JobCreate has failed.
@@ -97,15 +97,15 @@ type Outcome struct {
 	Job      uint64           `codec:"j"` // 0 reports on a copy, or the removal of a remnant
 	Verified bool             `codec:"vf,omitempty"`
 	// Missing says that the host lacks its copy, although that counts as in sync.
-	Missing bool `codec:"miss,omitempty" since:"6,drop"`
+	Missing bool `codec:"miss,omitempty"`
 	// Generation is that of the removed remnant, of the verified copy, or of the layout with the missing
 	// one.
 	Generation uint64         `codec:"g,omitempty"`
-	SizeGiB    int64          `codec:"sz,omitempty" since:"6,drop"` // that JobMeasure has found
+	SizeGiB    int64          `codec:"sz,omitempty"` // that JobMeasure has found
 	Error      *structs.Error `codec:"e,omitempty"`
-	Store      string         `codec:"st,omitempty" since:"11,drop"` // of the removed remnant; older hosts send none
+	Store      string         `codec:"st,omitempty"` // of the removed remnant; older hosts send none
 	// Phase, if set, is the part of the job that has ended.
-	Phase Phase `codec:"ph,omitempty" since:"11"`
+	Phase Phase `codec:"ph,omitempty"`
 }
 
 // ending says what the end of a job makes of its volume.

@@ -24,10 +24,10 @@ type Layout struct {
 	Encrypted bool `codec:"enc,omitempty"`
 	// Shared is StoreInfo.Shared of a volume in a shared store. Such a volume has no Copies, each of
 	// its Hosts reaches the data directly, and Engine only executes the jobs.
-	Shared string `codec:"sh,omitempty" since:"6"`
+	Shared string `codec:"sh,omitempty"`
 	// Filling marks the target of a move. A hypervisor may copy the holes of a volume as data, so the
 	// store turns writes of zeros into holes.
-	Filling bool `codec:"fill,omitempty" since:"11" json:",omitempty"`
+	Filling bool `codec:"fill,omitempty" json:",omitempty"`
 	// Renewed is the generation at which the volume was created again from a backup, because its hosts were lost. A
 	// copy with a lower generation has data that the volume lacks, so its host sets it aside.
 	Renewed uint64 `codec:"rn,omitempty" since:"19" json:",omitempty"`

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -78,7 +77,7 @@ var VolumeManage = register(439, "volume-manage", func(tx *state.Txn, r *ManageR
 	}
 	putVolume(tx, v, r.Now)
 	return v, nil
-}).Since(fsm.FormatGroups)
+})
 
 // AlreadyManaged is why the data of a volume or snapshot cannot be managed.
 const AlreadyManaged = "already managed"
@@ -108,7 +107,7 @@ var VolumeUnmanage = registerAction(440, "volume-unmanage", func(tx *state.Txn, 
 		return err
 	}
 	return beginUnmanage(tx, v, r.RequestID)
-}).Since(fsm.FormatGroups)
+})
 
 func beginUnmanage(r state.Reader, v *Volume, requestID string) error {
 	if snapshotTable.First(r, "volume", string(v.ID)) != nil {
@@ -187,4 +186,4 @@ var SnapshotManage = register(441, "volume-snapshot-manage",
 		putSnapshot(tx, s, r.Now)
 		dispatch(tx, v, r.Now)
 		return s, nil
-	}).Since(fsm.FormatGroups)
+	})

@@ -21,7 +21,7 @@ type Remnant struct {
 	// Shared is that of a volume that has left a shared store, for the one host that removes its data.
 	Shared string `codec:"sh,omitempty"`
 	// Further says that the host had a remnant of the volume in another store when this one was made.
-	Further bool `codec:"f,omitempty" since:"11"`
+	Further bool `codec:"f,omitempty"`
 	// Renewed is Layout.Renewed. The host sets an older copy aside instead of deleting it.
 	Renewed uint64 `codec:"rn,omitempty" since:"19"`
 }

@@ -93,4 +93,4 @@ var SnapshotCopy = fsm.RegisterOnce(527, "volume-snapshot-copy",
 		putSnapshot(tx, s, r.Now)
 		dispatch(tx, v, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

@@ -32,7 +32,7 @@ type Snapshot struct {
 	CreatedAt     structs.Time         `codec:"created"`
 	UpdatedAt     structs.Time         `codec:"updated"`
 
-	GroupSnapshotID string `codec:"gs,omitempty" since:"11"`
+	GroupSnapshotID string `codec:"gs,omitempty"`
 }
 
 // Require returns Cinder's refusal unless the snapshot has one of the statuses.
@@ -109,7 +109,7 @@ type SnapshotCreateRequest struct {
 }
 
 // SnapshotCreate takes a snapshot and returns it.
-var SnapshotCreate = fsm.RegisterOnce(306, "volume-snapshot-create", CreateSnapshot).Since(fsm.FormatVolumes)
+var SnapshotCreate = fsm.RegisterOnce(306, "volume-snapshot-create", CreateSnapshot)
 
 // CreateSnapshot is SnapshotCreate as a part of another command.
 func CreateSnapshot(tx *state.Txn, r *SnapshotCreateRequest) (*Snapshot, error) {

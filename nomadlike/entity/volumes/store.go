@@ -24,7 +24,7 @@ type StoreInfo struct {
 	Replicates bool `codec:"r,omitempty"`
 	// Shared identifies storage that all hosts with the store reach directly. It is "" for a store
 	// that keeps its data on the host.
-	Shared string `codec:"sh,omitempty" since:"6"`
+	Shared string `codec:"sh,omitempty"`
 }
 
 // StoreFacts are what a host reports about one of its stores.
@@ -59,7 +59,7 @@ type Store struct {
 	Disabled       bool         `codec:"dis,omitempty"`
 	DisabledReason string       `codec:"why,omitempty"`
 	// Frozen makes the API refuse to delete the store's volumes, and to take or delete their snapshots.
-	Frozen bool `codec:"frz,omitempty" since:"10"`
+	Frozen bool `codec:"frz,omitempty"`
 	// Outdated says that the host's agent can neither read kept disks nor set a copy aside.
 	Outdated bool `codec:"old,omitempty" since:"19"`
 	// PromisedGiB and Volumes count the copies in the store.
@@ -203,7 +203,7 @@ type StoreDisableRequest struct {
 	Name     string         `codec:"n"`
 	Disabled bool           `codec:"d"`
 	Reason   string         `codec:"r,omitempty"`
-	Frozen   *bool          `codec:"f,omitempty" since:"10"` // nil keeps it
+	Frozen   *bool          `codec:"f,omitempty"` // nil keeps it
 }
 
 // StoreDisable disables or enables a store.
@@ -223,4 +223,4 @@ var StoreDisable = fsm.RegisterOnce(311, "volume-store-disable",
 		}
 		table.Put(tx, &s)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatVolumes)
+	})

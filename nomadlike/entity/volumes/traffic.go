@@ -78,7 +78,7 @@ var TrafficRecord = fsm.Register(822, "volume-traffic", func(tx *state.Txn, r *T
 		trafficTable.Put(tx, v)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatRemaining)
+})
 
 func (c Counters) atLeast(o Counters) bool {
 	return c.Reads >= o.Reads && c.ReadBytes >= o.ReadBytes && c.Writes >= o.Writes && c.WriteBytes >= o.WriteBytes

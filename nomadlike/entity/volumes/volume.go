@@ -60,12 +60,12 @@ type Volume struct {
 	KeyID string `codec:"key,omitempty"`
 	// Migration is the status of the latest move to another host or store: migrating, success, error or "".
 	Migration string    `codec:"mig,omitempty"`
-	Move      *Move     `codec:"mv,omitempty" since:"11"`
-	Placement Placement `codec:"pl,omitempty" since:"17"`
+	Move      *Move     `codec:"mv,omitempty"`
+	Placement Placement `codec:"pl,omitempty"`
 	// FollowAt is when a copy may follow the guest; 0 until the volume has had one. Following is the host to which a
 	// copy is on its way for that reason.
-	FollowAt  structs.Time   `codec:"fa,omitempty" since:"17"`
-	Following structs.HostID `codec:"fo,omitempty" since:"17"`
+	FollowAt  structs.Time   `codec:"fa,omitempty"`
+	Following structs.HostID `codec:"fo,omitempty"`
 	Origin    Origin         `codec:"o"`
 	GroupID   string         `codec:"grp,omitempty"`
 	// NoData says that the creation has failed, or that the only copy was lost with its host.
@@ -77,7 +77,7 @@ type Volume struct {
 	Unmeasured bool `codec:"um,omitempty"`
 	// Retired marks a volume that EC2 keeps only for its snapshots. It is deleted with the last
 	// snapshot. Using or changing the volume clears the mark.
-	Retired bool `codec:"ret,omitempty" since:"12"`
+	Retired bool `codec:"ret,omitempty"`
 	// Jobs are executed in their order. LastJob is the number of the newest one.
 	Jobs      []Job        `codec:"j,omitempty"`
 	LastJob   uint64       `codec:"lj"`

@@ -35,7 +35,7 @@ func registerAction[Req any, P interface {
 		}
 		dispatch(tx, v, a.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatVolumes)
+	})
 }
 
 func (a *Action) action() *Action { return a }
@@ -47,7 +47,7 @@ type DeleteRequest struct {
 	Cascade bool `codec:"c,omitempty"`
 	Force   bool `codec:"f,omitempty"`
 	// Retire keeps a volume that has snapshots until they are deleted; see Volume.Retired.
-	Retire bool `codec:"ret,omitempty" since:"12"`
+	Retire bool `codec:"ret,omitempty"`
 }
 
 // VolumeDelete deletes a volume.
@@ -196,8 +196,8 @@ type ReimageRequest struct {
 	ImageID  structs.ImageID `codec:"i"`
 	Reserved bool            `codec:"res,omitempty"`
 	// SnapshotID has the data of an image that only lists snapshots. BackupID is then a new id.
-	SnapshotID structs.SnapshotID `codec:"s,omitempty" since:"16"`
-	BackupID   structs.BackupID   `codec:"b,omitempty" since:"16"`
+	SnapshotID structs.SnapshotID `codec:"s,omitempty"`
+	BackupID   structs.BackupID   `codec:"b,omitempty"`
 }
 
 // VolumeReimage writes an image to a volume.

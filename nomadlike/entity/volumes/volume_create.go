@@ -24,9 +24,9 @@ type Spec struct {
 	Zone       string               `codec:"z,omitempty"`
 	Origin     Origin               `codec:"o"`
 	Hints      Hints                `codec:"h"`
-	GroupID    string               `codec:"grp,omitempty" since:"11"`
+	GroupID    string               `codec:"grp,omitempty"`
 	// Saved has the data of a volume without an origin.
-	Saved *SavedDisk `codec:"svd,omitempty" since:"16"`
+	Saved *SavedDisk `codec:"svd,omitempty"`
 	// KeyID and Passphrase are random, and used if the type is encrypted. A volume from an encrypted
 	// origin gets the origin's passphrase.
 	KeyID      string `codec:"kid,omitempty"`
@@ -43,7 +43,7 @@ type CreateRequest struct {
 	RequestID string       `codec:"r"`
 	Now       structs.Time `codec:"now"`
 	// Hinted are the volumes from which the spec's Hints were made. They stay where they are, so that those stay true.
-	Hinted []structs.VolumeID `codec:"hv,omitempty" since:"17,drop"`
+	Hinted []structs.VolumeID `codec:"hv,omitempty"`
 }
 
 // VolumeCreate creates a volume and returns it.
@@ -56,7 +56,7 @@ var VolumeCreate = fsm.RegisterOnce(300, "volume-create", func(tx *state.Txn, r 
 	putVolume(tx, v, r.Now)
 	keepInPlace(tx, r.Hinted, r.Now)
 	return v, nil
-}).Since(fsm.FormatVolumes)
+})
 
 // newVolume returns a volume with the job that creates it. It is neither placed nor stored.
 func newVolume(tx *state.Txn, s *Spec, requestID string, now structs.Time) (*Volume, error) {

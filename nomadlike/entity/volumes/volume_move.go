@@ -29,7 +29,7 @@ type MigrateRequest struct {
 	Action
 	HostID structs.HostID `codec:"h"`
 	// Chosen says that an administrator wants the volume there, so that it does not follow its guests.
-	Chosen bool `codec:"c,omitempty" since:"17,drop"`
+	Chosen bool `codec:"c,omitempty"`
 }
 
 // VolumeMigrate moves a volume.
@@ -269,7 +269,7 @@ var CopiesChange = fsm.RegisterOnce(314, "volume-copies-change",
 		route(tx, v, r.Now)
 		dispatch(tx, v, r.Now)
 		return &v.Layout, nil
-	}).Since(fsm.FormatVolumes)
+	})
 
 // copiesHaveMoved reports whether a move between hosts has just ended.
 func (v *Volume) copiesHaveMoved() bool {
@@ -305,7 +305,7 @@ var VolumeRepair = fsm.Register(315, "volume-repair", func(tx *state.Txn, r *Rep
 		}
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatVolumes)
+})
 
 // Repairable returns up to limit volumes that VolumeRepair would change.
 func Repairable(r state.Reader, now structs.Time, limit int) (ids []structs.VolumeID) {

@@ -40,7 +40,7 @@ var BackupBegin = fsm.RegisterOnce(980, "backup-begin", func(tx *state.Txn, r *B
 	_, err := applyOperationCreate(tx, &instances.OperationCreateRequest{Operation: r.Operation,
 		Now: r.Backup.CreatedAt})
 	return fsm.None{}, err
-}).Since(fsm.FormatOwners)
+})
 
 // BackupDeleteRequest begins to delete a backup. It is KindConflict while the backup is made or restored.
 type BackupDeleteRequest struct {
@@ -65,7 +65,7 @@ var BackupDelete = fsm.RegisterOnce(983, "backup-delete",
 				"restore: do that, or delete the instance", id, r.ID)
 		}
 		return fsm.None{}, backups.Discard(tx, r.ID, r.Forget)
-	}).Since(fsm.FormatOwners)
+	})
 
 // TakeOverRequest makes this cloud the writer of its backup targets, image buckets and shared volume stores.
 type TakeOverRequest struct {

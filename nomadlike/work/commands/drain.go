@@ -39,7 +39,7 @@ var DrainStart = fsm.RegisterOnce(390, "drain-start", func(tx *state.Txn, r *Dra
 		instances.DrainBalancers(tx, id, r.Now)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})
 
 // DrainCancelRequest names a host. One without a running drain is no error.
 type DrainCancelRequest struct {
@@ -50,7 +50,7 @@ type DrainCancelRequest struct {
 var DrainCancel = fsm.RegisterOnce(391, "drain-cancel", func(tx *state.Txn, r *DrainCancelRequest) (fsm.None, error) {
 	moves.CancelDrain(tx, r.HostID)
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})
 
 // DrainStepRequest has the leader's decisions about a drain. If the drain or the instance of the operation
 // has changed, the error is one of structs.IsChanged. A refusal of the operation is that of the request.
@@ -76,7 +76,7 @@ var DrainStep = fsm.Register(392, "drain-step", func(tx *state.Txn, r *DrainStep
 	}
 	moves.PutDrain(tx, new(r.Drain))
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})
 
 // beginUnchanged begins an operation whose request has an IfIndex. It fails if the instance has changed.
 func beginUnchanged(tx *state.Txn, r *instances.OperationCreateRequest) error {

@@ -25,7 +25,7 @@ var HostAttest = fsm.Register(820, "host-attest",
 			putAttestation(tx, h, a)
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRemaining)
+	})
 
 // AttestationExpire ends the verdicts that have expired.
 var AttestationExpire = fsm.Register(821, "attestation-expire",
@@ -38,7 +38,7 @@ var AttestationExpire = fsm.Register(821, "attestation-expire",
 			}
 		}
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRemaining)
+	})
 
 func putAttestation(tx *state.Txn, old *instances.Host, a instances.Attestation) {
 	h := old.Copy()

@@ -32,7 +32,7 @@ var HostFence = fsm.RegisterOnce(180, "host-fence",
 		resumeStarts(tx, r.Fence.At)
 		freeAddresses(tx)
 		return h, nil
-	}).Since(fsm.FormatTrust)
+	})
 
 // recordForcedDown keeps forced_down as the operator's statement that the host is off, which is its
 // meaning in Nova.

@@ -22,7 +22,7 @@ var ImagePropsSet = fsm.RegisterOnce(823, "instance-image-properties",
 		ins.ImageProps, ins.Remodelled, ins.UpdatedAt = r.Props, true, r.Now
 		instances.PutInstance(tx, ins)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatRemaining)
+	})
 
 // VolumeRefresh has the attachment of an external volume replaced.
 var VolumeRefresh = fsm.RegisterOnce(824, "instance-volume-refresh",
@@ -31,7 +31,7 @@ var VolumeRefresh = fsm.RegisterOnce(824, "instance-volume-refresh",
 			return fsm.None{}, err
 		}
 		return fsm.None{}, volumes.Disconnect(tx, r.ID, r.VolumeID)
-	}).Since(fsm.FormatRemaining)
+	})
 
 // withoutGuest returns an instance whose guest neither runs nor has saved memory, and that is idle.
 func withoutGuest(r state.Reader, id structs.InstanceID) (*instances.Instance, error) {

@@ -72,7 +72,7 @@ var JobHealth = fsm.Register(386, "job-health", func(tx *state.Txn, r *HealthReq
 		jobs.RecordHealth(tx, r.HostID, h.InstanceID, h.Boot, h.Failure)
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})
 
 // ExitRequest has the exit code of a guest in a run. An instance that is in none is KindNotFound.
 type ExitRequest struct {
@@ -101,4 +101,4 @@ var JobExit = fsm.Register(387, "job-exit", func(tx *state.Txn, r *ExitRequest) 
 		return fsm.None{}, errNoRun
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})

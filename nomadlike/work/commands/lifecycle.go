@@ -42,7 +42,7 @@ var LifecycleSet = fsm.RegisterOnce(525, "instance-lifecycle",
 		ins.Lifecycle = ins.Lifecycle&^r.Clear | r.Set
 		instances.PutInstance(tx, ins)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})
 
 // UserDataSet replaces the user data of a stopped instance.
 var UserDataSet = fsm.RegisterOnce(526, "instance-user-data",
@@ -60,7 +60,7 @@ var UserDataSet = fsm.RegisterOnce(526, "instance-user-data",
 		ins.UserData = r.Data
 		instances.PutInstance(tx, ins)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})
 
 var errNotStopped = structs.Errorf(structs.KindConflict, "The instance is not in the 'stopped' state.")
 

@@ -22,4 +22,4 @@ var MetadataOptionsSet = fsm.RegisterOnce(504, "metadata-options",
 		ins.MetadataOptions = &r.Options
 		instances.PutInstance(tx, ins)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatAWS)
+	})

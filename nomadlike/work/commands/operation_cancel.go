@@ -14,7 +14,7 @@ import (
 const cancelledCause = "an administrator cancelled it"
 
 // OperationCancel ends an operation on request of an administrator.
-var OperationCancel = fsm.Register(220, "operation-cancel", applyOperationCancel).Since(fsm.FormatTrust)
+var OperationCancel = fsm.Register(220, "operation-cancel", applyOperationCancel)
 
 func applyOperationCancel(tx *state.Txn, r *instances.OperationCancelRequest) (fsm.None, error) {
 	prior := instances.GetOperation(tx, r.ID)

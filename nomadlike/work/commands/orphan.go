@@ -43,7 +43,7 @@ var OrphanReport = fsm.RegisterOnce(181, "orphan-report",
 		instances.SetReported(tx, r.HostID)
 		resumeStarts(tx, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatTrust)
+	})
 
 // OrphanRemove has a host destroy an orphan with its disks. The record stays until it has done so.
 var OrphanRemove = fsm.RegisterOnce(182, "orphan-remove",
@@ -63,7 +63,7 @@ var OrphanRemove = fsm.RegisterOnce(182, "orphan-remove",
 		decided.LeftByMove = false // the removal no longer depends on a successor
 		removeOrphan(tx, &decided)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatTrust)
+	})
 
 func removeOrphan(tx *state.Txn, old *instances.Orphan) {
 	o := *old
@@ -81,7 +81,7 @@ func findOrphan(tx *state.Txn, r *instances.OrphanRequest) (*instances.Orphan, e
 
 // OrphanAdopt changes the state to agree with an orphan. It does not touch the guest, and checks
 // neither quota nor capacity, because the guest already exists.
-var OrphanAdopt = fsm.RegisterOnce(183, "orphan-adopt", applyOrphanAdopt).Since(fsm.FormatTrust)
+var OrphanAdopt = fsm.RegisterOnce(183, "orphan-adopt", applyOrphanAdopt)
 
 func applyOrphanAdopt(tx *state.Txn, r *instances.OrphanAdoptRequest) (fsm.None, error) {
 	o, err := findOrphan(tx, &r.OrphanRequest)

@@ -27,4 +27,4 @@ var Rebalance = fsm.RegisterOnce(393, "rebalance", func(tx *state.Txn, r *Rebala
 	}
 	moves.PutRebalance(tx, new(r.Record))
 	return fsm.None{}, nil
-}).Since(fsm.FormatJobs)
+})

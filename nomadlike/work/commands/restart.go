@@ -91,7 +91,7 @@ var PartitionSet = fsm.RegisterOnce(1004, "instance-partition-set",
 		next.StopOnPartition, next.UpdatedAt = r.Stop, r.Now
 		instances.PutInstance(tx, next)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatOwners)
+	})
 
 // markClaim puts the instance of a claim, which may be nil, on the stop list of its host, or takes it off.
 func markClaim(tx *state.Txn, old *instances.Claim, stop bool) {

@@ -37,7 +37,7 @@ var VolumeReport = fsm.Register(316, "volume-report", func(tx *state.Txn, r *vol
 		changeDisksOf(tx, r.Outcomes[i].VolumeID, r.Now) // the volume may have grown, or a swap may wait
 	}
 	return fsm.None{}, nil
-}).Since(fsm.FormatVolumes)
+})
 
 // InstanceVolumeAttach gives a volume to an instance, and returns the attachment.
 var InstanceVolumeAttach = fsm.RegisterOnce(317, "instance-volume-attach",
@@ -62,7 +62,7 @@ var InstanceVolumeAttach = fsm.RegisterOnce(317, "instance-volume-attach",
 		}
 		changeNextDisk(tx, ins.ID, r.Now)
 		return a, nil
-	}).Since(fsm.FormatVolumes)
+	})
 
 // InstanceVolumeDetach takes a volume from an instance.
 var InstanceVolumeDetach = fsm.RegisterOnce(318, "instance-volume-detach",
@@ -86,7 +86,7 @@ var InstanceVolumeDetach = fsm.RegisterOnce(318, "instance-volume-detach",
 		}
 		changeNextDisk(tx, ins.ID, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatVolumes)
+	})
 
 // InstanceVolumeUpdate sets whether a volume is deleted with its instance.
 var InstanceVolumeUpdate = fsm.RegisterOnce(319, "instance-volume-update",
@@ -100,7 +100,7 @@ var InstanceVolumeUpdate = fsm.RegisterOnce(319, "instance-volume-update",
 		}
 		volumes.UpdateDisk(tx, a, r.Now, func(d *volumes.Disk) { d.DeleteOnTermination = r.DeleteOnTermination })
 		return fsm.None{}, nil
-	}).Since(fsm.FormatVolumes)
+	})
 
 // InstanceVolumesSnapshot takes a snapshot of every volume of an instance, and creates the image that
 // names them.
@@ -135,7 +135,7 @@ var InstanceVolumesSnapshot = fsm.RegisterOnce(360, "instance-volumes-snapshot",
 		r.Action.Args.PriorVM, r.Action.Args.Freeze = ins.VM, true
 		_, err = begin(tx, ins, r.Action, r.Now)
 		return fsm.None{}, err
-	}).Since(fsm.FormatVolumes)
+	})
 
 // needsFreeze reports whether the guest is to freeze its file systems, or to stop, for the snapshots of its volumes.
 // It returns an error if the guest must, but cannot now.

@@ -24,7 +24,7 @@ var ExternalDiskReport = fsm.RegisterOnce(374, "external-disk-report",
 			changeNextDisk(tx, r.Disk.InstanceID, r.Now) // the volume may have grown, or a swap may wait
 		}
 		return index, nil
-	}).Since(fsm.FormatStores)
+	})
 
 // InstanceVolumeSwap begins to move a guest from an external volume to the target of its migration.
 var InstanceVolumeSwap = fsm.RegisterOnce(375, "instance-volume-swap",
@@ -45,7 +45,7 @@ var InstanceVolumeSwap = fsm.RegisterOnce(375, "instance-volume-swap",
 		}
 		changeNextDisk(tx, ins.ID, r.Now)
 		return fsm.None{}, nil
-	}).Since(fsm.FormatStores)
+	})
 
 // requireNoSwap refuses an operation while the state does not say which volume has the guest's data.
 func requireNoSwap(tx *state.Txn, ins *instances.Instance, t *operation.Table) error {

@@ -25,7 +25,7 @@ var VolumeMove = fsm.RegisterOnce(460, "volume-move", func(tx *state.Txn, r *vol
 		h := instances.GetHost(tx, id)
 		return h != nil && h.Format >= fsm.FormatGroups
 	})
-}).Since(fsm.FormatGroups)
+})
 
 // moveStates allow the volumes of an instance to move. In the others its host may go back to a saved
 // definition of the guest, which names the old store.

@@ -55,4 +55,4 @@ var VolumeRenew = fsm.RegisterOnce(988, "volume-renew", func(tx *state.Txn, r *R
 		return fsm.None{}, err
 	}
 	return fsm.None{}, volumes.Renew(tx, v, &r.From, r.SizeGiB, r.RequestID, r.Now)
-}).Since(fsm.FormatOwners)
+})

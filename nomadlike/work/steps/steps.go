@@ -113,9 +113,9 @@ type Progress struct {
 	Generation uint64           `codec:"gen"`
 	AvoidHosts []structs.HostID `codec:"avoid"` // hosts on which the work has failed
 	// MaxPlacements is the number of hosts on which the work is tried; 0 is three.
-	MaxPlacements int `codec:"maxp,omitempty" since:"9,drop"`
+	MaxPlacements int `codec:"maxp,omitempty"`
 	// AtMostOnce tries no other host after one that may have done the work: it was lost, or did not answer.
-	AtMostOnce bool `codec:"once,omitempty" since:"16,drop"`
+	AtMostOnce bool `codec:"once,omitempty"`
 
 	// SourceID and DestID are set for work with two hosts.
 	SourceID structs.HostID `codec:"src,omitempty"`

@@ -8,9 +8,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/ec2s"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
-	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
-	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -174,27 +172,4 @@ func TestClosedVPCTakesNoSubnetOfAnOlderHost(t *testing.T) {
 	c.setHostFormat(fsm.FormatOwners - 1)
 	c.do("DeleteNetworkAclEntry", inboundEntry(router)...)
 	require.ErrorContains(t, c.connectByPort(router, s.NetworkID), "too old")
-}
-
-func TestACLsAndMonitoringNeedTheirFormat(t *testing.T) {
-	c := newNetworked(t)
-	c.Core.Write(func(tx *state.Txn) {
-		older := *settings.GetClusterSettings(tx)
-		older.Format = fsm.FormatVersions - 1
-		settings.PutClusterSettings(tx, &older)
-	})
-	s := c.newStack()
-	router := entity(c, vpcs, s.vpc).ID
-	for action, pairs := range map[string][]string{
-		"CreateNetworkAclEntry": {"NetworkAclId", shortID("acl", router), "RuleNumber", "7", "Egress", "true",
-			"Protocol", "-1", "RuleAction", "allow", "CidrBlock", "0.0.0.0/0"},
-		"ReplaceNetworkAclEntry": allowInbound(router),
-		"DeleteNetworkAclEntry":  inboundEntry(router),
-		"CreateTags":             {"ResourceId.1", shortID("acl", router), "Tag.1.Key", "k"},
-		"MonitorInstances":       {"InstanceId.1", c.running("SubnetId", s.public)},
-		"RunInstances":           c.runPairs("SubnetId", s.public, "Monitoring.Enabled", "true"),
-	} {
-		require.Contains(t, c.refused("UnsupportedOperation", c.member, action, pairs...).body, "log format", action)
-	}
-	require.Equal(t, []string{"allow", "deny", "allow", "deny"}, c.do("DescribeNetworkAcls").all("ruleAction"))
 }

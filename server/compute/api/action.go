@@ -87,7 +87,9 @@ var (
 
 func (s *service) rebootInstance(r *httpapi.Request) (any, error) {
 	body, err := body.Decode[struct {
-		Reboot struct{ Type string } `json:"reboot"`
+		Reboot struct {
+			Type string `json:"type"`
+		} `json:"reboot"`
 	}](r)
 	if err != nil {
 		return nil, err
@@ -147,7 +149,9 @@ func (s *service) lockInstance(r *httpapi.Request) (any, error) {
 
 func (s *service) resetState(r *httpapi.Request) (any, error) {
 	body, err := body.Decode[struct {
-		Reset struct{ State instances.VMState } `json:"os-resetState"`
+		Reset struct {
+			State instances.VMState `json:"state"`
+		} `json:"os-resetState"`
 	}](r)
 	if err != nil {
 		return nil, err

@@ -38,7 +38,10 @@ func (s *service) consoleRoutes() []httpapi.Route {
 }
 
 // askedConsole is what either form of the request says.
-type askedConsole struct{ Protocol, Type string }
+type askedConsole struct {
+	Protocol string `json:"protocol"`
+	Type     string `json:"type"`
+}
 
 func (a askedConsole) request(r *httpapi.Request) compute.ConsoleRequest {
 	return compute.ConsoleRequest{Protocol: a.Protocol, Type: a.Type, Root: r.RootURL()}

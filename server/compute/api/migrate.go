@@ -62,7 +62,11 @@ func (s *service) resizeInstance(r *httpapi.Request) (any, error) {
 func (s *service) migrateInstance(r *httpapi.Request) (any, error) {
 	host := ""
 	if r.Version >= 56 { // before, the value may be anything and has no meaning
-		request, err := body.Decode[struct{ Migrate struct{ Host string } }](r)
+		request, err := body.Decode[struct {
+			Migrate struct {
+				Host string `json:"host"`
+			} `json:"migrate"`
+		}](r)
 		if err != nil {
 			return nil, err
 		}
@@ -74,9 +78,9 @@ func (s *service) migrateInstance(r *httpapi.Request) (any, error) {
 func (s *service) liveMigrateInstance(r *httpapi.Request) (any, error) {
 	request, err := body.Decode[struct {
 		Live struct {
-			Host           string
+			Host           string        `json:"host"`
 			BlockMigration body.FlexText `json:"block_migration"`
-			Force          body.FlexBool
+			Force          body.FlexBool `json:"force"`
 		} `json:"os-migrateLive"`
 	}](r)
 	if err != nil {
@@ -98,11 +102,11 @@ func (s *service) liveMigrateInstance(r *httpapi.Request) (any, error) {
 func (s *service) evacuateInstance(r *httpapi.Request) (any, error) {
 	request, err := body.Decode[struct {
 		Evacuate struct {
-			Host            string
+			Host            string        `json:"host"`
 			AdminPass       *string       `json:"adminPass"`
 			OnSharedStorage body.FlexBool `json:"onSharedStorage"`
-			Force           body.FlexBool
-		}
+			Force           body.FlexBool `json:"force"`
+		} `json:"evacuate"`
 	}](r)
 	if err != nil {
 		return nil, err

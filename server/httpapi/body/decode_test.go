@@ -20,7 +20,7 @@ type nested struct {
 	ByKey    map[string]named `json:"by_key"`
 	Optional Optional[named]  `json:"optional"`
 	Raw      json.RawMessage  `json:"raw"`
-	Kind     string
+	Kind     string           `json:"kind"`
 }
 
 func TestUnmarshalIgnoresKeysInAnotherCase(t *testing.T) {

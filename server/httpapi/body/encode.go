@@ -25,7 +25,7 @@ var plain = func() (t [256]bool) {
 }()
 
 // AppendString appends s as a JSON string. What is not UTF-8 becomes U+FFFD, as encoding/json does
-// it.
+// it. jsontext.AppendQuote does the same, but takes twice as long for ids and names.
 func AppendString(b []byte, s string) []byte {
 	b = append(b, '"')
 	start := 0

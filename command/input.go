@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/term"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+
+	"github.com/kilonova-cloud/kilonova/internal/bom"
 )
 
 // readInput returns a file, or stdin for "-". It reads one byte more than limit, so that the caller
@@ -40,14 +40,14 @@ func (s *session) readPublic(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	tooLarge := int64(len(text)) >= limit
-	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text) // PowerShell writes UTF-16
+	text, _ = bom.Decode(text)
 	switch {
 	case bytes.Contains(text, []byte("PRIVATE KEY")) || bytes.Contains(text, []byte("PuTTY-User-Key-File")):
 		return nil, fmt.Errorf("%s is a private key, and was not sent", path)
 	case len(bytes.TrimSpace(text)) == 0 || tooLarge:
 		return nil, fmt.Errorf("%s is empty or too large, with a limit of %d KiB", path, limit>>10)
 	}
-	return text, err
+	return text, nil
 }
 
 // passwordLine reads a password from the first line of stdin.

@@ -13,17 +13,15 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/ext/dynblock"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	hcljson "github.com/hashicorp/hcl/v2/json"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/bom"
 	"github.com/kilonova-cloud/kilonova/server/httpapi/body"
 	"github.com/kilonova-cloud/kilonova/server/job"
 )
@@ -212,13 +210,13 @@ func readText(name string, r io.Reader) ([]byte, error) {
 		return nil, err
 	case len(text) > maxFile:
 		return nil, fmt.Errorf("%s is too large (want at most %d KiB)", name, maxFile>>10)
-	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")): // as PowerShell writes
-		text, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
-		if bytes.ContainsAny(text, "\x00\ufffd") { // the decoder replaces what is invalid
-			return nil, fmt.Errorf("%s is not text in UTF-8 or UTF-16", name)
-		}
+	}
+	text, wasUTF16 := bom.Decode(text)
+	switch {
+	case wasUTF16 && bytes.ContainsAny(text, "\x00\ufffd"):
+		return nil, fmt.Errorf("%s is not text in UTF-8 or UTF-16", name)
 	case !utf8.Valid(text):
 		return nil, fmt.Errorf("%s is not text in UTF-8", name)
 	}
-	return []byte(strings.ReplaceAll(strings.TrimPrefix(string(text), "\ufeff"), "\r\n", "\n")), nil
+	return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), nil
 }

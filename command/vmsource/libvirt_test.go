@@ -12,21 +12,19 @@ import (
 
 // variants returns a descriptor as other products and editors save it.
 func variants(text string) map[string][]byte {
-	wide := func(order binary.AppendByteOrder, mark string) (encoded []byte) {
-		for _, unit := range utf16.Encode([]rune(mark + strings.Replace(text, "UTF-8", "UTF-16", 1))) {
+	wide := func(order binary.AppendByteOrder) (encoded []byte) {
+		for _, unit := range utf16.Encode([]rune("\ufeff" + strings.Replace(text, "UTF-8", "UTF-16", 1))) {
 			encoded = order.AppendUint16(encoded, unit)
 		}
 		return encoded
 	}
 	return map[string][]byte{
-		"plain":                 []byte(text),
-		"BOM":                   []byte("\ufeff" + text),
-		"CRLF":                  []byte(strings.ReplaceAll(text, "\n", "\r\n")),
-		"empty first line":      []byte("\n" + text),
-		"UTF-16LE":              wide(binary.LittleEndian, "\ufeff"),
-		"UTF-16BE":              wide(binary.BigEndian, "\ufeff"),
-		"UTF-16LE without mark": wide(binary.LittleEndian, ""),
-		"UTF-16BE without mark": wide(binary.BigEndian, ""),
+		"plain":            []byte(text),
+		"BOM":              []byte("\ufeff" + text),
+		"CRLF":             []byte(strings.ReplaceAll(text, "\n", "\r\n")),
+		"empty first line": []byte("\n" + text),
+		"UTF-16LE":         wide(binary.LittleEndian),
+		"UTF-16BE":         wide(binary.BigEndian),
 	}
 }
 

@@ -17,9 +17,8 @@ import (
 	"unicode"
 
 	"golang.org/x/text/encoding/charmap"
-	encoding "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
+	"github.com/kilonova-cloud/kilonova/internal/bom"
 	"github.com/kilonova-cloud/kilonova/server/backup/extract"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
@@ -185,16 +184,8 @@ func readText(r io.Reader) ([]byte, error) {
 	if len(text) > maxDescriptor {
 		return nil, fmt.Errorf("the descriptor is too large (want at most %d MiB)", maxDescriptor>>20)
 	}
-	// Without a mark, the zero in the first character shows the byte order.
-	var unmarked transform.Transformer = transform.Nop
-	switch bytes.IndexByte(text[:min(len(text), 2)], 0) {
-	case 0:
-		unmarked = encoding.UTF16(encoding.BigEndian, encoding.IgnoreBOM).NewDecoder()
-	case 1:
-		unmarked = encoding.UTF16(encoding.LittleEndian, encoding.IgnoreBOM).NewDecoder()
-	}
-	text, _, err = transform.Bytes(encoding.BOMOverride(unmarked), text)
-	return text, err
+	text, _ = bom.Decode(text)
+	return text, nil
 }
 
 // decodeXML decodes a result of readText. encoding/xml expands no entities of a DTD, so it opens no file.

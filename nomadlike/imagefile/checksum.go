@@ -13,8 +13,7 @@ import (
 	"regexp"
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/kilonova-cloud/kilonova/internal/bom"
 )
 
 // Checksum compares the data that is written to it with an expected sum.
@@ -83,12 +82,11 @@ func FindChecksum(value, fileName string, open func(name string) (*Source, error
 	if err != nil {
 		return nil, err
 	}
-	// PowerShell redirects output as UTF-16.
-	text, err := io.ReadAll(transform.NewReader(io.LimitReader(list, maxChecksumList),
-		unicode.BOMOverride(transform.Nop)))
+	text, err := io.ReadAll(io.LimitReader(list, maxChecksumList))
 	if err != nil {
 		return nil, err
 	}
+	text, _ = bom.Decode(text)
 	var last, named *Checksum
 	n := 0
 	for line := range strings.Lines(string(text)) {

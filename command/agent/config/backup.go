@@ -1,17 +1,15 @@
 package config
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
+	"github.com/kilonova-cloud/kilonova/internal/bom"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 	"github.com/kilonova-cloud/kilonova/server/image/store/s3"
 )
@@ -233,19 +231,13 @@ func (r *resolver) backupBucket(path string, t *BackupTarget) {
 // passphraseOf returns the same passphrase whichever editor has saved the file, because after a
 // disaster someone types it again. That is also why it refuses what cannot be typed on one line.
 func passphraseOf(content []byte) (string, error) {
-	text := string(content)
-	if bytes.HasPrefix(content, []byte{0xff, 0xfe}) && len(content)%2 == 0 { // as Windows PowerShell writes
-		units := make([]uint16, len(content)/2)
-		for i := range units {
-			units[i] = binary.LittleEndian.Uint16(content[2*i:])
-		}
-		text = string(utf16.Decode(units))
-	}
-	text = strings.TrimRight(strings.TrimPrefix(text, "\ufeff"), "\r\n")
+	decoded, wasUTF16 := bom.Decode(content)
+	text := strings.TrimRight(string(decoded), "\r\n")
+	truncated := wasUTF16 && len(content)%2 != 0
 	switch {
 	case strings.TrimSpace(text) == "":
 		return "", errors.New("is empty (want a file that holds the passphrase)")
-	case !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\r\n"):
+	case truncated || !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\r\n"):
 		return "", errors.New("is not one line of text (want UTF-8, for example from `openssl rand -base64 32`)")
 	}
 	return text, nil

@@ -68,12 +68,12 @@ func TestBackupProblems(t *testing.T) {
 func TestBackupPassphraseFiles(t *testing.T) {
 	t.Parallel()
 	for _, content := range []string{"p ä", "p ä\n", "p ä\r\n\r\n", "\ufeffp ä\r\n",
-		"\xff\xfep\x00 \x00\xe4\x00\r\x00\n\x00"} {
+		"\xff\xfep\x00 \x00\xe4\x00\r\x00\n\x00", "\xfe\xff\x00p\x00 \x00\xe4"} {
 		got, err := passphraseOf([]byte(content))
 		require.NoError(t, err)
 		require.Equal(t, "p ä", got)
 	}
-	for _, content := range []string{"", " \n", "\ufeff", "a\nb", "p\xe4", "a\x00"} {
+	for _, content := range []string{"", " \n", "\ufeff", "a\nb", "p\xe4", "a\x00", "\xff\xfep\x00\n"} {
 		_, err := passphraseOf([]byte(content))
 		require.Error(t, err, "%q", content)
 	}

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"compress/bzip2"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -133,38 +132,33 @@ func peek(r io.Reader) (head []byte, all io.Reader, err error) {
 }
 
 // unpack puts a decompressor before the data if it needs one, and returns the new beginning.
-func (d *Disk) unpack(head []byte) (_ []byte, err error) {
+func (d *Disk) unpack(head []byte) ([]byte, error) {
 	compression, packed := inspect.Compression(head), bufio.NewReaderSize(d.data, 1<<20)
 	window := uint32(largestWindow)
 	if d.MaxBytes > 0 {
 		window = limitedWindow
 	}
-	switch compression {
-	case inspect.Gzip:
-		d.data, err = gzip.NewReader(packed)
-		d.data = &gzipMembers{d.data, packed, &d.Trailer}
-	case inspect.Bzip2:
-		d.data = bzip2.NewReader(packed)
-	case inspect.XZ:
-		d.data, err = xz.NewReader(packed, window)
-		if d.isPlainFile() {
-			d.Least = xzSize(d.File, d.Total)
-		}
-	case inspect.Zstd:
-		var z *zstd.Decoder // without goroutines, which would share the source with Read
-		z, err = zstd.NewReader(packed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(uint64(window)))
-		if err == nil {
-			d.data, d.releases = z, append(d.releases, z.Close)
-		}
-		if h := new(zstd.Header); h.Decode(head) == nil && h.HasFCS {
-			d.Least = int64(min(h.FrameContentSize, math.MaxInt64))
-		}
-	default:
+	unpacked, err := inspect.Decompress(compression, packed, window)
+	if errors.Is(err, errors.ErrUnsupported) {
 		return head, nil
 	}
 	d.packers = append(d.packers, compression)
 	if err != nil {
 		return nil, err
+	}
+	d.data = unpacked
+	d.releases = append(d.releases, func() { _ = unpacked.Close() })
+	switch compression {
+	case inspect.Gzip:
+		d.data = &gzipMembers{unpacked, packed, &d.Trailer}
+	case inspect.XZ:
+		if d.File != nil && len(d.packers) == 1 {
+			d.Least = xzSize(d.File, d.Total)
+		}
+	case inspect.Zstd:
+		if h := new(zstd.Header); h.Decode(head) == nil && h.HasFCS {
+			d.Least = int64(min(h.FrameContentSize, math.MaxInt64))
+		}
 	}
 	if d.MaxBytes > 0 {
 		d.data = &bounded{disk: d, r: d.data}

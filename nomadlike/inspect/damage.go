@@ -2,14 +2,11 @@ package inspect
 
 import (
 	"bytes"
-	"compress/gzip"
 	"fmt"
 	"io"
 	"net/http"
 	"path"
 	"strings"
-
-	"github.com/klauspost/compress/zstd"
 )
 
 // Damage returns how a raw disk or an ISO image contradicts what it says of itself, or "". The result
@@ -41,6 +38,9 @@ func isUnfamiliar(head []byte) bool {
 var longSignatures = []signature{{0, "\xfd7zXZ\x00", XZ}, {0, "BZh91AY&SY", Bzip2}, {0, "vhdxfile", VHDX},
 	{0, "QFI\xfb\x00\x00\x00\x02", QCOW2}, {0, "QFI\xfb\x00\x00\x00\x03", QCOW2}}
 
+// shortSignatures do occur by chance with one wrong byte, so these files must also unpack.
+var shortSignatures = []signature{{0, "\x1f\x8b\x08", Gzip}, {0, "\x28\xb5\x2f\xfd", Zstd}}
+
 // nearSignature returns the format that a file has after one byte of its signature is corrected, or "".
 func nearSignature(head []byte) string {
 	for _, s := range longSignatures {
@@ -48,21 +48,11 @@ func nearSignature(head []byte) string {
 			return s.name
 		}
 	}
-	// Two or three right bytes do occur by chance, so these files must also unpack.
-	if corrected := withSignature(head, "\x1f\x8b\x08"); corrected != nil && unpacks(gzip.NewReader(corrected)) {
-		return Gzip
-	}
-	corrected := withSignature(head, "\x28\xb5\x2f\xfd")
-	if corrected == nil {
-		return ""
-	}
-	z, err := zstd.NewReader(corrected, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(32<<20))
-	if err != nil {
-		return ""
-	}
-	defer z.Close()
-	if unpacks(z, nil) {
-		return Zstd
+	for _, s := range shortSignatures {
+		corrected := withSignature(head, s.text)
+		if corrected != nil && len(beginning(s.name, corrected)) >= sector {
+			return s.name
+		}
 	}
 	return ""
 }
@@ -83,9 +73,6 @@ func withSignature(head []byte, signature string) io.Reader {
 	}
 	return io.MultiReader(strings.NewReader(signature), bytes.NewReader(head[len(signature):]))
 }
-
-// unpacks reports whether a decompressor delivers at least a sector.
-func unpacks(r io.Reader, err error) bool { return len(beginning(r, err)) >= sector }
 
 // signedSuffixes has the endings of file names whose formats begin with a signature.
 var signedSuffixes = map[string]string{".gz": Gzip, ".tgz": Gzip, ".xz": XZ, ".bz2": Bzip2, ".zst": Zstd, ".zip": Zip,

@@ -2,18 +2,13 @@ package inspect
 
 import (
 	"archive/tar"
-	"bufio"
 	"bytes"
 	"cmp"
-	"compress/bzip2"
-	"compress/gzip"
 	"fmt"
 	"io"
 	"path"
 	"slices"
 	"strings"
-
-	"github.com/klauspost/compress/zstd"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -53,35 +48,19 @@ func isPacked(head []byte, file io.Reader) bool {
 	if hasBootSector(head) { // some signatures of packers are as short as a jump in boot code
 		return false
 	}
-	switch Compression(head) {
+	switch compression := Compression(head); compression {
 	case "":
 		return IsPackedMachine(head) || (Archive(head) != "" && Archive(head) != Tar)
 	case Gzip:
-		inner := beginning(gzip.NewReader(file))
+		inner := beginning(compression, file)
 		isRoot := isTar(inner) && !IsPackedMachine(inner)
 		return !isRoot && !isRamdisk(inner) && !isKernel(inner)
-	case Bzip2:
-		return !isRamdisk(beginning(bzip2.NewReader(file), nil))
-	case Zstd: // the header chooses the window, which takes memory
-		z, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(32<<20))
-		if err != nil {
-			return true
-		}
-		defer z.Close()
-		return !isRamdisk(beginning(z, nil))
-	case XZ: // the library's memory has no limit. A ramdisk has CRC32 or no check, and xz writes CRC64 by default
+	case Bzip2, Zstd:
+		return !isRamdisk(beginning(compression, file))
+	case XZ: // its dictionary may be large. A ramdisk has CRC32 or no check, and xz writes CRC64 by default
 		return !imageOf(head).has(6, "\x00\x01") && !imageOf(head).has(6, "\x00\x00")
 	}
 	return true
-}
-
-// beginning returns up to HeadSize bytes that a decompressor delivers before any error.
-func beginning(r io.Reader, err error) []byte {
-	if err != nil {
-		return nil
-	}
-	head, _ := bufio.NewReaderSize(r, HeadSize).Peek(HeadSize)
-	return head
 }
 
 // isTar also accepts the oldest form, which has no signature.

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // Servers makes the calls of package backups for work of this host. Each call has a time limit.

@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // ServeKept answers a request about the disks of a kept orphan, and opens them if they are closed. The guest is off

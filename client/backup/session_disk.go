@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // chunksPerPage limits the chunks that one request for sums reads, so that a slow store answers in time.

@@ -8,11 +8,11 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/increment"
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // backUp uploads the data of a backup, and then its index. The data is an increment if the parent has an

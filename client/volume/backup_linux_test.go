@@ -22,12 +22,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 const mib = 1 << 20

@@ -13,9 +13,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 	"github.com/kilonova-cloud/kilonova/server/backup"
 )
 

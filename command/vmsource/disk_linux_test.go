@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 	"github.com/kilonova-cloud/kilonova/server/backup"
 )
 

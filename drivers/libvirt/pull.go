@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // In libvirt's pull mode, a running guest's QEMU exports its disks as of one moment. That needs no copy of them.

@@ -60,14 +60,14 @@ var table = []suite{
 	},
 	{
 		name: "libvirt", estimate: 4 * time.Minute,
-		own:   "drivers/libvirt plugins internal/nbd scripts/libvirtd scripts/guest-image",
+		own:   "drivers/libvirt plugins scripts/libvirtd scripts/guest-image",
 		steps: []step{{name: "driver", command: race + "./drivers/libvirt"}},
 	},
 	{
 		name: "services", estimate: 15 * time.Minute,
 		own: "server/external server/identity server/image server/metadata server/network/names server/notification " +
 			"server/volume server/compute/neutron* server/compute/cinder* client/volume client/imagecache/rbd* " +
-			"internal/nbd nomadlike/entity/volumes command/agent/cinder.go command/agent/neutron.go " +
+			"plugins/nbd nomadlike/entity/volumes command/agent/cinder.go command/agent/neutron.go " +
 			"command/agent/images.go scripts/ceph scripts/cinder scripts/glance scripts/keystone scripts/neutron " +
 			"scripts/deps/services e2e/testdata",
 		setup: []string{build, "scripts/deps/install services"},
@@ -92,7 +92,7 @@ var table = []suite{
 	{
 		name: "volumes", estimate: 15 * time.Minute,
 		own: "client/volume nomadlike/entity/volumes drivers/libvirt/volume* drivers/libvirt/pool* " +
-			"drivers/libvirt/inject* drivers/libvirt/nbd internal/nbd scripts/ceph",
+			"drivers/libvirt/inject* drivers/libvirt/nbd plugins/nbd scripts/ceph",
 		setup: []string{build, "scripts/deps/install long", tickingGuest},
 		steps: []step{
 			// With more at once, Ceph answers so slowly that its store counts as down.

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // markAt is where the suite writes to a disk: behind the boot sector, and across a multiple of 64 KiB.
@@ -70,10 +73,24 @@ func openReq(spec *driver.InstanceSpec, names []string, write bool) *driver.Open
 	return &driver.OpenDisksRequest{Spec: present(spec), Names: names, Write: write}
 }
 
+// connect opens a disk. The connection ends with the timeout of a call.
+func (s *session) connect(d driver.OpenedDisk) *nbd.Conn {
+	conn, err := nbd.Dial(s.call(), d.Socket, d.Export)
+	require.NoError(s, err, "connect to disk %s", d.Name)
+	s.Cleanup(conn.Close)
+	return conn
+}
+
+func (s *session) readDisk(conn *nbd.Conn, offset int64, length int) []byte {
+	data := make([]byte, length)
+	require.NoError(s, conn.Read(data, offset), "read at %d", offset)
+	return data
+}
+
 func (s *session) writeMarks(spec *driver.InstanceSpec, names []string) {
 	write := func(_ context.Context, opened *driver.OpenedDisks) error {
 		for _, d := range opened.Disks {
-			require.True(s, s.connect(d, false).write(markAt, mark(d.Name)), "write to disk %s", d.Name)
+			require.NoError(s, s.connect(d).Write(mark(d.Name), markAt), "write to disk %s", d.Name)
 		}
 		return nil // the driver flushes
 	}
@@ -89,20 +106,34 @@ func (s *session) wantMarks(spec *driver.InstanceSpec, names []string, running b
 		require.Len(s, opened.Disks, len(names))
 		for i, d := range opened.Disks {
 			require.Equal(s, names[i], d.Name)
-			data, status := s.connect(d, false), s.connect(d, true)
-			require.False(s, data.write(markAt, make([]byte, 512)), "disk %s is open for reading only", d.Name)
-			require.Equal(s, mark(d.Name), data.read(markAt, len(mark(d.Name))), "content of disk %s", d.Name)
-			require.False(s, status.isZero(markAt), "block status of data in disk %s", d.Name)
-			last := data.read(d.Size-512, 512)
-			if status.isZero(d.Size - 512) {
-				require.Equal(s, make([]byte, 512), last, "a hole in disk %s", d.Name)
-			}
+			s.wantMark(d)
 		}
 		return nil
 	}
 	require.NoError(s, s.d.OpenDisks(s.call(), req, read), "OpenDisks for reading")
 	require.NoError(s, s.d.OpenDisks(s.call(), req, read), "a repeated OpenDisks")
 	require.Equal(s, 2, calls)
+}
+
+// wantMark checks the content and the block status of a disk that is open for reading.
+func (s *session) wantMark(d driver.OpenedDisk) {
+	data := s.connect(d)
+	status, err := nbd.DialAllocation(s.call(), d.Socket, d.Export)
+	require.NoError(s, err, "connect to disk %s for its block status", d.Name)
+	s.Cleanup(status.Close)
+	isZero := func(offset int64) bool {
+		zero, err := status.IsZero(offset)
+		require.NoError(s, err, "block status at %d", offset)
+		return zero
+	}
+	err = data.Write(make([]byte, 512), markAt)
+	require.ErrorAs(s, err, new(nbd.Errno), "disk %s is open for reading only", d.Name)
+	require.Equal(s, mark(d.Name), s.readDisk(data, markAt, len(mark(d.Name))), "content of disk %s", d.Name)
+	require.False(s, isZero(markAt), "block status of data in disk %s", d.Name)
+	last := s.readDisk(data, d.Size-512, 512)
+	if isZero(d.Size - 512) {
+		require.Equal(s, make([]byte, 512), last, "a hole in disk %s", d.Name)
+	}
 }
 
 func (s *session) wantRefusal(req *driver.OpenDisksRequest, want error, what string) {
@@ -131,13 +162,13 @@ func (s *session) closeDisksBy(req *driver.OpenDisksRequest, change func() error
 		stale.Generation--
 		require.ErrorIs(s, s.d.Stop(s.call(), stopReq(stale, 0)), driver.ErrConflict)
 		s.inspect(req.Spec.InstanceID)
-		e := s.connect(opened.Disks[0], false)
-		e.read(0, 512)
+		conn := s.connect(opened.Disks[0])
+		s.readDisk(conn, 0, 512)
 
 		require.NoError(s, change(), "a change while the disks are open")
-		_, err := e.conn.Read(make([]byte, 1))
-		var timeout net.Error
-		require.False(s, err == nil || (errors.As(err, &timeout) && timeout.Timeout()), "the disks are still open")
+		_, err := conn.NetConn().Read(make([]byte, 1))
+		timedOut := errors.Is(err, net.ErrClosed) // the timeout has closed this end
+		require.False(s, err == nil || timedOut, "the disks are still open")
 		<-ctx.Done()
 		return nil
 	})
@@ -154,7 +185,10 @@ func (s *session) abandonDisks(spec *driver.InstanceSpec, names []string) {
 		var socket string
 		err := s.d.OpenDisks(ctx, openReq(spec, names, false), func(_ context.Context, d *driver.OpenedDisks) error {
 			socket = d.Disks[0].Socket
-			s.connect(d.Disks[0], false).request(nbdRead, 0, 512, nil)
+			conn := s.connect(d.Disks[0])
+			// Send a request, and leave its reply unread.
+			require.NoError(s, conn.NetConn().SetReadDeadline(time.Unix(1, 0)))
+			require.ErrorIs(s, conn.Read(make([]byte, 512), 0), os.ErrDeadlineExceeded)
 			if !errors.Is(want, failure) {
 				cancel()
 			}

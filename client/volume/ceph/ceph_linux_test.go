@@ -21,12 +21,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/client/volume/shared"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/testport"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 var long = flag.Bool("long", false, "crash and stall at every step of each method")

@@ -17,10 +17,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // moveTo makes the copies on hosts the only ones, and deletes the others as their agents would.

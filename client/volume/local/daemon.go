@@ -15,8 +15,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 type node = qemuimg.Node

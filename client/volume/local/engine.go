@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // gatewayExport is the engine's export for gateways. That of guests has the id of the volume.

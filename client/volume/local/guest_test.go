@@ -18,10 +18,10 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qsd"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 const (

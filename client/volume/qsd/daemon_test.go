@@ -14,9 +14,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/internal/diskspace"
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 const (

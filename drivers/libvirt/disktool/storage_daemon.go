@@ -9,9 +9,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // daemonGrace is how long a storage daemon may take to close its disks.

@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/nbd"
+	"github.com/kilonova-cloud/kilonova/plugins/nbd"
 )
 
 // probeTimeout bounds the dialogue with a server.

@@ -165,6 +165,9 @@ func (c *Conn) Close() {
 	_ = c.conn.Close()
 }
 
+// NetConn returns the connection to the server, for example to set a deadline.
+func (c *Conn) NetConn() net.Conn { return c.conn }
+
 // Read fills p with the data at offset.
 func (c *Conn) Read(p []byte, offset int64) error {
 	if err := c.request(commandRead, offset, len(p), nil); err != nil {

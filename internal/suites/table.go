@@ -107,7 +107,7 @@ var table = []suite{
 	},
 	{
 		name: "backups", estimate: 35 * time.Minute,
-		own: "server/backup server/kept client/backup " +
+		own: "server/backup server/kept client/backup internal/s3client " +
 			"command/vmsource drivers/libvirt/open_disks.go drivers/libvirt/scratch.go " +
 			"drivers/libvirt/pull.go scripts/debian-13",
 		setup: []string{build, "scripts/deps/install long", tickingGuest},

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/kilonova-cloud/kilonova/internal/bom"
+	"github.com/kilonova-cloud/kilonova/internal/s3client"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
-	"github.com/kilonova-cloud/kilonova/server/image/store/s3"
 )
 
 const backupPath = "server.backup"
@@ -216,7 +216,7 @@ func (r *resolver) backupBucket(path string, t *BackupTarget) {
 			"secret key)")
 	}
 	t.SecretKey = r.secret(path, "secret_key", t.SecretKey, t.SecretKeyFile)
-	if err := s3.CheckEndpoint(t.Endpoint); err != nil {
+	if err := s3client.CheckEndpoint(t.Endpoint); err != nil {
 		r.errorf(JoinPath(path, "endpoint"), "%v", err)
 	}
 	if t.Bucket == "" {

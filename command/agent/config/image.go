@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/s3client"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/server/external/glance"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
-	"github.com/kilonova-cloud/kilonova/server/image/store/s3"
 )
 
 const imagePath = "server.image"
@@ -185,7 +185,7 @@ func (r *resolver) s3Store(b *S3Store) {
 			"secret key)")
 	}
 	b.SecretKey = r.secret(path, "secret_key", b.SecretKey, b.SecretKeyFile)
-	if err := s3.CheckEndpoint(b.Endpoint); err != nil {
+	if err := s3client.CheckEndpoint(b.Endpoint); err != nil {
 		r.errorf(JoinPath(path, "endpoint"), "%v", err)
 	}
 	if b.Bucket == "" {

@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/kilonova-cloud/kilonova/internal/s3client"
 )
 
 // S3Options name a bucket, which must exist.
@@ -27,10 +28,7 @@ type S3Options struct {
 	PathStyle bool // put the bucket into the URL's path, not into the host name
 }
 
-const (
-	responseTimeout = 30 * time.Second // until a response begins
-	transferTimeout = 10 * time.Minute // for a whole object
-)
+const transferTimeout = 10 * time.Minute // for a whole object
 
 // bucket is a store on an S3 server.
 type bucket struct {
@@ -40,25 +38,11 @@ type bucket struct {
 }
 
 func newBucket(o S3Options) (*bucket, error) {
-	u, err := url.Parse(o.Endpoint)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || strings.Trim(u.Path, "/") != "" {
-		return nil, errors.New(`the endpoint is no URL of an S3 server (want, for example, "https://s3.example.org")`)
-	}
 	if o.Bucket == "" {
 		return nil, errors.New("the name of the bucket is missing")
 	}
-	transport, err := minio.DefaultTransport(u.Scheme == "https")
-	if err != nil {
-		return nil, err
-	}
-	transport.ResponseHeaderTimeout, transport.Proxy = responseTimeout, nil
-	lookup := minio.BucketLookupDNS
-	if o.PathStyle {
-		lookup = minio.BucketLookupPath
-	}
-	client, err := minio.New(u.Host, &minio.Options{Creds: credentials.NewStaticV4(o.AccessKey, o.SecretKey, ""),
-		Secure: u.Scheme == "https", Region: cmp.Or(o.Region, "us-east-1"), BucketLookup: lookup,
-		Transport: transport, MaxRetries: 4})
+	client, transport, err := s3client.New(s3client.Options{Endpoint: o.Endpoint, Region: o.Region,
+		AccessKey: o.AccessKey, SecretKey: o.SecretKey, PathStyle: o.PathStyle, Attempts: 4})
 	if err != nil {
 		return nil, err
 	}

@@ -9,13 +9,12 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/kilonova-cloud/kilonova/internal/s3client"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
@@ -51,40 +50,16 @@ type Store struct {
 	unknown blob.Unknown
 }
 
-// CheckEndpoint returns an error unless text is the URL of an S3 server, without user, path or
-// query.
-func CheckEndpoint(text string) error {
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil ||
-		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-		return errors.New(`is no URL of an S3 server (want, for example, "https://s3.example.org")`)
-	}
-	return nil
-}
-
 // New returns a store. It connects at the first use.
 func New(o Options) (*Store, error) {
-	if err := CheckEndpoint(o.Endpoint); err != nil {
-		return nil, structs.Errorf(structs.KindInvalid, "%q %w", o.Endpoint, err)
-	}
-	u, _ := url.Parse(o.Endpoint)
-	o.Timeout, o.PartSize = cmp.Or(o.Timeout, 30*time.Second), cmp.Or(o.PartSize, 16<<20)
-	t, err := minio.DefaultTransport(u.Scheme == "https")
-	if err != nil {
-		return nil, err
-	}
-	t.ResponseHeaderTimeout, t.MaxIdleConnsPerHost, t.Proxy = o.Timeout, 4, nil
-	look := minio.BucketLookupDNS
-	if o.PathStyle {
-		look = minio.BucketLookupPath
-	}
+	o.PartSize = cmp.Or(o.PartSize, 16<<20)
 	// Retry only once here: callers retry, too, and the client of an upload is waiting.
-	c, err := minio.New(u.Host, &minio.Options{Creds: credentials.NewStaticV4(o.AccessKey, o.SecretKey, ""),
-		Secure: u.Scheme == "https", Region: cmp.Or(o.Region, "us-east-1"),
-		BucketLookup: look, Transport: t, MaxRetries: 2})
+	c, transport, err := s3client.New(s3client.Options{Endpoint: o.Endpoint, Region: o.Region,
+		AccessKey: o.AccessKey, SecretKey: o.SecretKey, PathStyle: o.PathStyle, Timeout: o.Timeout, Attempts: 2})
 	if err != nil {
 		return nil, structs.Errorf(structs.KindInvalid, "S3 store %q: %w", o.ID, err)
 	}
+	transport.MaxIdleConnsPerHost = 4
 	return &Store{opts: o, client: c,
 		unknown: blob.Unknown{ID: backups.UnknownImages + "@" + o.ID, Place: "image store " + o.ID}}, nil
 }

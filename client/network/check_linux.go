@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -28,12 +27,15 @@ func Checks(cfg Config) []driver.HostCheck {
 		return []driver.HostCheck{modules, notTried(err)}
 	}
 	defer host.close()
-	lock, err := host.lockFile("check")
+	path, err := host.lockPath("check")
 	if err != nil {
 		return []driver.HostCheck{modules, notTried(err)}
 	}
-	defer unlock(lock)
-	_ = unix.Flock(int(lock.Fd()), unix.LOCK_EX) // commands share the names of their devices
+	lock, err := filelock.Wait(path) // commands share the names of their devices
+	if err != nil {
+		return []driver.HostCheck{modules, notTried(err)}
+	}
+	defer func() { _ = lock.Close() }()
 	c := newCrossings(host, false)
 	defer c.close()
 	return append([]driver.HostCheck{modules}, c.check(cfg.BridgeMappings)...)

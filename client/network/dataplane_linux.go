@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -23,7 +23,7 @@ type dataplane struct {
 	cfg     *Config
 	log     hclog.Logger
 	host    *space
-	lock    *os.File // see space.lock
+	lock    *filelock.Lock // see space.lock
 	filters filters
 	// crossings may be used while a change is applied.
 	crossings *crossings
@@ -85,7 +85,7 @@ func (d *dataplane) close() {
 		b.stop()
 	}
 	d.crossings.close()
-	unlock(d.lock)
+	_ = d.lock.Close()
 	d.host.close()
 }
 

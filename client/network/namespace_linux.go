@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 )
 
 // space is an open network namespace.
@@ -49,32 +50,27 @@ func (s *space) close() {
 // lockDir has an empty file for each namespace in which an agent has run. Only root can open them.
 const lockDir = "/run/kilonova-locks"
 
-// lock reserves the namespace until the file is closed. Two agents in one namespace would remove each
+// lock reserves the namespace until the lock is closed. Two agents in one namespace would remove each
 // other's devices.
-func (s *space) lock() (*os.File, error) {
-	file, err := s.lockFile("net")
+func (s *space) lock() (*filelock.Lock, error) {
+	path, err := s.lockPath("net")
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = file.Close()
-		return nil, fmt.Errorf("another Kilonova agent manages the networks of this machine (it locks %s)", file.Name())
+	lock, err := filelock.Take(path)
+	if errors.Is(err, filelock.ErrHeld) {
+		return nil, fmt.Errorf("another Kilonova agent manages the networks of this machine (it locks %s)", path)
 	}
-	return file, nil
+	return lock, err
 }
 
-// lockFile opens the namespace's file in lockDir for a purpose.
-func (s *space) lockFile(purpose string) (*os.File, error) {
+// lockPath returns the namespace's file in lockDir for a purpose.
+func (s *space) lockPath(purpose string) (string, error) {
 	var stat unix.Stat_t
 	if err := errors.Join(unix.Fstat(int(s.ns), &stat), os.MkdirAll(lockDir, 0o700)); err != nil {
-		return nil, err
+		return "", err
 	}
-	return os.OpenFile(fmt.Sprint(lockDir, "/", purpose, "-", stat.Ino), os.O_CREATE|os.O_RDONLY, 0o600)
-}
-
-func unlock(file *os.File) {
-	_ = unix.Flock(int(file.Fd()), unix.LOCK_UN) // a child process that is starting may share the descriptor
-	_ = file.Close()
+	return fmt.Sprint(lockDir, "/", purpose, "-", stat.Ino), nil
 }
 
 // links returns the devices of the namespace by name.

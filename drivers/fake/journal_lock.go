@@ -2,9 +2,10 @@ package fake
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 )
 
 // maxOpenJournals is the number of journals in a directory that stay open. The others are opened for each
@@ -18,7 +19,7 @@ var heldLocks = struct {
 }{files: map[string]*heldLock{}}
 
 type heldLock struct {
-	file     *os.File
+	file     *filelock.Lock
 	journals map[string]bool // by path
 }
 
@@ -33,7 +34,7 @@ func lockJournal(dir, host string) (*journal, error) {
 	defer heldLocks.Unlock()
 	l := heldLocks.files[j.lock]
 	if l == nil {
-		file, err := lockFile(j.lock)
+		file, err := filelock.Take(j.lock)
 		if err != nil {
 			return nil, err
 		}
@@ -55,5 +56,5 @@ func (j *journal) unlock() error {
 		return nil
 	}
 	delete(heldLocks.files, j.lock)
-	return unlockFile(l.file)
+	return l.file.Close()
 }

@@ -1,4 +1,4 @@
-// Package filelock keeps two processes from working in one directory.
+// Package filelock locks files, to keep two processes from the same work or to show that a process runs.
 package filelock
 
 import (
@@ -18,13 +18,21 @@ func (l *Lock) Close() error { return errors.Join(unlock(l.file), l.file.Close()
 // Take creates a file if necessary, and locks it without waiting. The lock ends when the result is closed, or with
 // the process, however that ends.
 func Take(path string) (*Lock, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := openLocked(path, os.O_RDWR, tryLock)
 	if err != nil {
 		return nil, err
 	}
-	err = tryLock(f)
+	return &Lock{f}, nil
+}
+
+func openLocked(path string, access int, lock func(*os.File) error) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_CREATE|access, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	err = lock(f)
 	if err == nil {
-		return &Lock{f}, nil
+		return f, nil
 	}
 	_ = f.Close()
 	if errors.Is(err, errWouldWait) {

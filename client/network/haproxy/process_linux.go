@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -93,34 +94,8 @@ func (p *Process) write(config string) error {
 	return atomicfile.Write(p.path(configFile), []byte(config), 0o644)
 }
 
-// lock returns the locked file by which the processes show that they live, or nil while one of them has it.
-func (p *Process) lock() (*os.File, error) {
-	file, err := os.OpenFile(p.path(lockFile), os.O_CREATE|os.O_RDONLY, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	err = unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if err == nil {
-		return file, nil
-	}
-	_ = file.Close()
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = nil
-	}
-	return nil, err
-}
-
-func (p *Process) running() (bool, error) {
-	file, err := p.lock()
-	if errors.Is(err, os.ErrNotExist) {
-		return false, nil
-	}
-	if file == nil {
-		return err == nil, err
-	}
-	_ = unix.Flock(int(file.Fd()), unix.LOCK_UN) // a child process that is starting may share the descriptor
-	return false, file.Close()
-}
+// running reports whether a process of HAProxy lives. All of them inherit the lock from start.
+func (p *Process) running() (bool, error) { return filelock.Held(p.path(lockFile)) }
 
 // credential returns the user of the process: that of HAProxy's package, or nobody.
 func credential() *syscall.Credential {
@@ -142,9 +117,12 @@ func (p *Process) start() error {
 	if err := os.Chown(p.path(runDir), int(owner.Uid), int(owner.Gid)); err != nil {
 		return err
 	}
-	lock, err := p.lock()
-	if lock == nil {
-		return cmp.Or(err, errors.New("HAProxy runs already"))
+	lock, err := filelock.TakeForChild(p.path(lockFile))
+	if errors.Is(err, filelock.ErrHeld) {
+		return errors.New("HAProxy runs already")
+	}
+	if err != nil {
+		return err
 	}
 	defer func() { _ = lock.Close() }()
 	dir, err := os.Open(p.Dir)

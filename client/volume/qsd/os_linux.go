@@ -3,12 +3,13 @@ package qsd
 import (
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kilonova-cloud/kilonova/internal/filelock"
 )
 
 // createLocked replaces a file by an empty and locked one, which it opens for reading. The lock lasts
@@ -17,25 +18,18 @@ func createLocked(path string) (*os.File, error) {
 	if isLocked(path) {
 		return nil, errors.New("it is running already")
 	}
-	f, err := os.OpenFile(path+".new", os.O_RDONLY|os.O_CREATE, 0o600)
+	f, err := filelock.TakeForChild(path + ".new")
 	if err != nil {
 		return nil, err
 	}
-	if err = unix.Flock(int(f.Fd()), unix.LOCK_EX); err == nil {
-		// plain rename: a lock does not outlast a loss of power
-		err = os.Rename(f.Name(), path)
-	}
-	return f, err
+	// plain rename: a lock does not outlast a loss of power
+	return f, os.Rename(f.Name(), path)
 }
 
 // isLocked answers true if it cannot tell, so that no caller takes a daemon for dead by mistake.
 func isLocked(path string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist)
-	}
-	defer func() { _ = f.Close() }()
-	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
+	held, err := filelock.Held(path)
+	return held || err != nil
 }
 
 // ownSession keeps signals for this process's group or terminal from the daemon.

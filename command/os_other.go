@@ -5,7 +5,7 @@ package command
 import (
 	"os"
 
-	"github.com/mattn/go-isatty"
+	"golang.org/x/term"
 )
 
-func canRedraw(f *os.File) bool { return isatty.IsTerminal(f.Fd()) }
+func canRedraw(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

@@ -10,9 +10,8 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 var backupResource = newResource(resource{word: "backup", noun: "backup", api: (*connection).nativeAPI,
@@ -63,7 +62,7 @@ func init() {
 func (q *request) eachBackup(ctx context.Context, steps ...func(record) error) error {
 	ids := slices.Clone(q.args)
 	for i, asked := range ids {
-		if uuid.Validate(asked) == nil {
+		if uuids.Valid(asked) {
 			continue
 		}
 		least := pick(q.destroys, safePrefix, 4)

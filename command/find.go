@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 
 	"github.com/kilonova-cloud/kilonova/api/cloud"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 // idPrefix matches what can stand for an id that begins with it. Shorter ones are too often names,
@@ -36,7 +36,7 @@ func (r *resource) find(ctx context.Context, in *service, asked string) (record,
 	own := r == userResource && strings.EqualFold(asked, in.user.Name)
 	if r.idKey == r.nameKey || !strings.ContainsAny(asked, "/ ?#") && strings.Trim(asked, ".") != "" {
 		item, err := r.get(ctx, in, asked)
-		if id := strings.ToLower(asked); err != nil && id != asked && r.idKey != r.nameKey && uuid.Validate(id) == nil {
+		if id := strings.ToLower(asked); err != nil && id != asked && r.idKey != r.nameKey && uuids.Valid(id) {
 			item, err = r.get(ctx, in, id)
 		}
 		switch {

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/google/uuid"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 // request is one run of a command about a resource, after the login.
@@ -83,7 +83,7 @@ func (q *request) each(ctx context.Context, r *resource, asked []string, steps .
 	var items []record
 	for _, name := range asked {
 		item, err := q.locate(ctx, r, in, name)
-		if q.deletedOwners && errors.As(err, new(missingError)) && uuid.Validate(name) == nil {
+		if q.deletedOwners && errors.As(err, new(missingError)) && uuids.Valid(name) {
 			item, err = record{r.idKey: []byte(strconv.Quote(name))}, nil
 		}
 		if err == nil && q.destroys && len(name) < safePrefix && name != item.text(r.idKey) &&

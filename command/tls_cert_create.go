@@ -9,9 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/command/ca"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -67,7 +66,7 @@ func (c *tlsCertCreate) flags(set *flag.FlagSet) {
 	set.Var(&c.names, "san", "Additional DNS `NAME` or IP address of the agent. May be given several times")
 	set.Func("host-id", "With -client: `UUID` of the host that the certificate is valid for. An existing host has "+
 		"it in client/host-id; a new one takes it from the certificate", func(text string) error {
-		id, err := uuid.Parse(text)
+		id, err := uuids.Parse(text)
 		c.hosts = append(c.hosts, rpc.HostURI(structs.HostID(id.String())))
 		return err
 	})

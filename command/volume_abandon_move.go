@@ -5,7 +5,7 @@ import (
 	"errors"
 	"flag"
 
-	"github.com/google/uuid"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 func init() {
@@ -29,7 +29,7 @@ func (c *volumeAbandonMove) flags(set *flag.FlagSet) {
 }
 
 func (c *volumeAbandonMove) run(ctx context.Context, s *session, args []string) error {
-	id, err := uuid.Parse(args[0]) // the cluster has no names for the volumes of an external Cinder
+	id, err := uuids.Parse(args[0]) // the cluster has no names for the volumes of an external Cinder
 	if err != nil {
 		return usagef("invalid volume %q (want its whole id)", args[0])
 	}

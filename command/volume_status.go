@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 func init() {
@@ -44,7 +43,7 @@ func findVolume(ctx context.Context, client *api.Client, asked string) (api.Volu
 		return api.Volume{}, usagef("empty id (want the id or name of a volume)")
 	}
 	named, err := client.Volumes(ctx, api.VolumeFilter{Name: asked})
-	how, whole := "are named", uuid.Validate(asked) == nil
+	how, whole := "are named", uuids.Valid(asked)
 	if err == nil && len(named) == 0 && !whole && idPrefix.MatchString(asked) {
 		how = "have ids that begin with"
 		named, err = client.Volumes(ctx, api.VolumeFilter{})

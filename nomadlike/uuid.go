@@ -5,12 +5,11 @@ import (
 	"encoding/hex"
 	"sync"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // NewUUID returns a random UUID. It must not be called by the state machine.
-func NewUUID() string { return uuid.NewString() }
+func NewUUID() string { return uuid.NewV4().String() }
 
 // A run is a series of UUIDs with one prefix. It ends after runLength ids or after runTime.
 const (
@@ -31,7 +30,7 @@ var run struct {
 // Their first six digits are unique in the run, because device names and short ids are prefixes of
 // ids. Time-ordered UUIDs would collide there. The result must not be used as a secret.
 func NewClusteredUUID() string {
-	id := uuid.New()
+	id := uuid.NewV4()
 	run.Lock()
 	defer run.Unlock()
 	if run.left == 0 || time.Since(run.began) > runTime {
@@ -52,6 +51,6 @@ func NewHexID() string {
 
 // NewOrderedHexID is like NewHexID, but later ids sort after earlier ones. They reveal the time.
 func NewOrderedHexID() string {
-	id := uuid.Must(uuid.NewV7()) // crypto/rand never fails
+	id := uuid.NewV7()
 	return hex.EncodeToString(id[:])
 }

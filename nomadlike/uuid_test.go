@@ -4,8 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 )
 
@@ -18,7 +18,7 @@ func TestClusteredUUIDs(t *testing.T) {
 			shared, short := map[string]bool{}, map[string]bool{}
 			for range runLength {
 				id := NewClusteredUUID()
-				require.EqualValues(t, 4, uuid.MustParse(id).Version())
+				require.EqualValues(t, 4, uuid.MustParse(id)[6]>>4, "version")
 				runs[id[:4]], shared[id[:4]], short[id[:6]] = true, true, true
 			}
 			require.Len(t, shared, 1)

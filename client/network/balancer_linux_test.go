@@ -20,8 +20,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
@@ -38,13 +38,14 @@ func newBalancerLab(t testing.TB, hosts int) *lab {
 
 // webListener returns port 80 with a pool of ports at 8080.
 func webListener(protocol string, ports ...*networks.Port) networks.Balancer {
-	pool := networks.Pool{Part: networks.Part{ID: uuid.NewString()}, Protocol: protocol, Algorithm: networks.RoundRobin}
+	pool := networks.Pool{Part: networks.Part{ID: uuid.NewV4().String()}, Protocol: protocol,
+		Algorithm: networks.RoundRobin}
 	for _, p := range ports {
 		pool.Members = append(pool.Members, networks.PoolMember{Part: networks.Part{ID: string(p.ID)},
 			Address: p.FixedIPs[0].Address, Port: 8080, Weight: 1})
 	}
 	l := networks.NewListener()
-	l.ID, l.PoolID = uuid.NewString(), pool.ID
+	l.ID, l.PoolID = uuid.NewV4().String(), pool.ID
 	l.Protocol, l.Port = protocol, 80
 	return networks.Balancer{Listeners: []networks.Listener{l}, Pools: []networks.Pool{pool}}
 }
@@ -57,7 +58,7 @@ func (l *lab) write(change func(*state.Txn)) {
 
 // balancer creates a balancer on a host.
 func (l *lab) balancer(h *labHost, n structs.NetworkID, b networks.Balancer) *networks.Balancer {
-	b.ID, b.ProjectID = structs.BalancerID(uuid.NewString()), project
+	b.ID, b.ProjectID = structs.BalancerID(uuid.NewV4().String()), project
 	l.write(func(tx *state.Txn) {
 		made, err := networks.CreateBalancer(tx, &networks.BalancerSpec{Balancer: b,
 			Port: networks.PortSpec{Port: networks.Port{NetworkID: n}, AutoAddresses: true}}, 1)

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
@@ -15,7 +15,7 @@ import (
 
 // group creates a security group without the rules that new groups have.
 func (l *lab) group(stateless bool) structs.SecurityGroupID {
-	g := networks.SecurityGroup{ID: structs.SecurityGroupID(uuid.NewString()), Stateless: stateless}
+	g := networks.SecurityGroup{ID: structs.SecurityGroupID(uuid.NewV4().String()), Stateless: stateless}
 	g.ProjectID, g.Name = project, "g"
 	propose(l, networks.SecurityGroupCreate, &networks.SecurityGroupCreateRequest{
 		Groups: []networks.SecurityGroup{g}, Now: 1})
@@ -27,7 +27,7 @@ func (l *lab) group(stateless bool) structs.SecurityGroupID {
 
 // rule adds a rule for IPv4 to a group.
 func (l *lab) rule(r networks.SecurityGroupRule) structs.SecurityGroupRuleID {
-	r.ID, r.ProjectID = structs.SecurityGroupRuleID(uuid.NewString()), project
+	r.ID, r.ProjectID = structs.SecurityGroupRuleID(uuid.NewV4().String()), project
 	if r.IPVersion == 0 {
 		r.IPVersion = 4
 	}

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
@@ -18,7 +18,7 @@ import (
 // forward leads ports of a floating IP to a port.
 func (l *lab) forward(f structs.FloatingIPID, p *networks.Port, protocol string,
 	ports [4]uint16) structs.PortForwardingID {
-	v := networks.PortForwarding{ID: structs.PortForwardingID(uuid.NewString()), FloatingIPID: f, PortID: p.ID,
+	v := networks.PortForwarding{ID: structs.PortForwardingID(uuid.NewV4().String()), FloatingIPID: f, PortID: p.ID,
 		Forward: networks.Forward{Protocol: protocol, FixedIP: p.FixedIPs[0].Address,
 			External: networks.PortRange{First: ports[0], Last: ports[1]},
 			Internal: networks.PortRange{First: ports[2], Last: ports[3]}}}
@@ -66,7 +66,7 @@ func TestPortForwarding(t *testing.T) {
 	l.gatewayHost(router, l.hosts[0])
 	open := func(p *networks.Port) { p.NoSecurity = true }
 	a, b := l.port(l.hosts[0], n, open), l.port(l.hosts[1], n, open)
-	id := structs.FloatingIPID(uuid.NewString())
+	id := structs.FloatingIPID(uuid.NewV4().String())
 	propose(l, networks.FloatingIPCreate, &networks.FloatingIPCreateRequest{Now: 1,
 		FloatingIPs: []networks.FloatingIPSpec{{FloatingIP: networks.FloatingIP{ID: id, NetworkID: external}}}})
 	address := networks.GetFloatingIP(l.read(), id).Address

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -38,7 +38,7 @@ type guest struct {
 // boot starts an instance for a port that is connected.
 func (h *labHost) boot(p *networks.Port) *guest {
 	t := h.lab.t
-	g := &guest{lab: h.lab, port: p, space: h.lab.newSpace("guest-" + uuid.NewString()[:8])}
+	g := &guest{lab: h.lab, port: p, space: h.lab.newSpace("guest-" + uuid.NewV4().String()[:8])}
 	g.onHost = openTap(h, h.space, networks.DeviceName(p.ID))
 	g.inGuest = openTap(h, g.space, "eth0")
 	g.configure()
@@ -151,7 +151,7 @@ func (s *space) ping(to netip.Addr, timeout time.Duration) bool {
 		return false
 	}
 	defer func() { _ = c.Close() }()
-	id := uuid.New()
+	id := uuid.NewV4()
 	message := append([]byte{request, 0, 0, 0}, id[:]...)
 	binary.BigEndian.PutUint16(message[2:], checksum(message))
 	_ = c.SetDeadline(time.Now().Add(timeout))
@@ -209,7 +209,7 @@ func (s *space) dial(l *lab, to netip.Addr, port int, timeout time.Duration) net
 
 // echoes reports whether a connection still works.
 func echoes(c net.Conn, timeout time.Duration) bool {
-	message := []byte(uuid.NewString())
+	message := []byte(uuid.NewV4().String())
 	_ = c.SetDeadline(time.Now().Add(timeout))
 	if _, err := c.Write(message); err != nil {
 		return false

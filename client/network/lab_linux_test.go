@@ -10,10 +10,10 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
@@ -138,7 +138,7 @@ func (l *lab) plug(s *space, wire, name string) netlink.Link {
 func (l *lab) addHost() *labHost {
 	t, number := l.t, len(l.hosts)+1
 	name := fmt.Sprint("h", number)
-	h := &labHost{lab: l, id: structs.HostID(uuid.NewString()), space: l.newSpace(name),
+	h := &labHost{lab: l, id: structs.HostID(uuid.NewV4().String()), space: l.newSpace(name),
 		tunnel: wireAddress(100 + number)}
 	for _, b := range [][3]string{{"br-in", "inner", "eth1"}, {"br-ex", "wire", "eth0"}} {
 		bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: b[0]}}
@@ -205,14 +205,14 @@ func (l *lab) apply() {
 
 // network creates a network with a subnet for each prefix. The first address is the gateway's.
 func (l *lab) network(n networks.Network, prefixes ...string) structs.NetworkID {
-	n.ID, n.ProjectID = structs.NetworkID(uuid.NewString()), project
+	n.ID, n.ProjectID = structs.NetworkID(uuid.NewV4().String()), project
 	if n.Type == "" {
 		n.Type, n.MTU = networks.TypeVXLAN, 1450
 	}
 	propose(l, networks.NetworkCreate, &networks.NetworkCreateRequest{Networks: []networks.Network{n}, Now: 1})
 	for _, text := range prefixes {
 		cidr := netip.MustParsePrefix(text)
-		s := networks.Subnet{ID: structs.SubnetID(uuid.NewString()), NetworkID: n.ID, CIDR: cidr,
+		s := networks.Subnet{ID: structs.SubnetID(uuid.NewV4().String()), NetworkID: n.ID, CIDR: cidr,
 			Gateway: cidr.Addr().Next(), NoDHCP: n.External}
 		first := cidr.Addr().Next().Next()
 		for range 8 {
@@ -230,7 +230,7 @@ func (l *lab) network(n networks.Network, prefixes ...string) structs.NetworkID 
 
 // port creates a port on a host. change may be nil.
 func (l *lab) port(h *labHost, id structs.NetworkID, change func(*networks.Port)) *networks.Port {
-	p := networks.Port{ID: structs.PortID(uuid.NewString()), NetworkID: id, DeviceID: uuid.NewString(),
+	p := networks.Port{ID: structs.PortID(uuid.NewV4().String()), NetworkID: id, DeviceID: uuid.NewV4().String(),
 		DeviceOwner: networks.OwnerCompute, Binding: networks.Binding{HostID: h.id}}
 	p.ProjectID = project
 	if change != nil {

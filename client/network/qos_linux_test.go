@@ -13,8 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
@@ -28,10 +28,10 @@ var strictRates = flag.Bool("strict-rates", false, "want 90 % of each bandwidth 
 
 // qosPolicy creates a policy with rules.
 func (l *lab) qosPolicy(rules ...networks.QoSRule) structs.QoSPolicyID {
-	id := structs.QoSPolicyID(uuid.NewString())
+	id := structs.QoSPolicyID(uuid.NewV4().String())
 	propose(l, networks.QoSPolicyPut, &networks.QoSPolicyPutRequest{Policies: []networks.QoSPolicy{{ID: id}}})
 	for i := range rules {
-		rules[i].ID, rules[i].PolicyID = structs.QoSRuleID(uuid.NewString()), id
+		rules[i].ID, rules[i].PolicyID = structs.QoSRuleID(uuid.NewV4().String()), id
 	}
 	propose(l, networks.QoSRulePut, &networks.QoSRulePutRequest{Rules: rules})
 	return id

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -22,7 +22,7 @@ import (
 
 // router creates a router with an interface on each subnet of the networks. external may be "".
 func (l *lab) router(external structs.NetworkID, inside ...structs.NetworkID) structs.RouterID {
-	v := networks.Router{ID: structs.RouterID(uuid.NewString()), ExternalID: external}
+	v := networks.Router{ID: structs.RouterID(uuid.NewV4().String()), ExternalID: external}
 	v.ProjectID = project
 	propose(l, networks.RouterCreate, &networks.RouterCreateRequest{Now: 1,
 		Routers: []networks.RouterSpec{{Router: v}}})
@@ -99,7 +99,7 @@ func TestRouting(t *testing.T) {
 
 // floatingIP leads a new floating IP to a port.
 func (l *lab) floatingIP(external structs.NetworkID, p *networks.Port) *networks.FloatingIP {
-	f := networks.FloatingIP{ID: structs.FloatingIPID(uuid.NewString()), NetworkID: external, PortID: p.ID}
+	f := networks.FloatingIP{ID: structs.FloatingIPID(uuid.NewV4().String()), NetworkID: external, PortID: p.ID}
 	f.ProjectID = project
 	propose(l, networks.FloatingIPCreate, &networks.FloatingIPCreateRequest{Now: 1,
 		FloatingIPs: []networks.FloatingIPSpec{{FloatingIP: f}}})

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -116,7 +116,7 @@ func TestServices(t *testing.T) {
 			g.connect(l, metadataIPv4, 80)
 			require.Equal(t, request{n, g.address, "metadata"}, <-s.requests)
 
-			token := uuid.NewString()
+			token := uuid.NewV4().String()
 			discover := datagram(netip.IPv4Unspecified(), netip.MustParseAddr("255.255.255.255"), 68, 67, []byte(token))
 			g.send((&frame{"ff:ff:ff:ff:ff:ff", ports[i].MAC, etherIPv4, discover}).bytes())
 			require.Equal(t, request{n, netip.Addr{}, token}, <-s.requests)

@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -111,10 +111,10 @@ func TestSpoofing(t *testing.T) {
 		},
 		"unknown protocol": func(d []byte) frame { return frame{b.MAC, a.MAC, 0x88cc, d} },
 	} {
-		token := []byte(uuid.NewString())
+		token := []byte(uuid.NewV4().String())
 		f := build(token)
 		one.send(f.bytes())
-		honest := []byte(uuid.NewString())
+		honest := []byte(uuid.NewV4().String())
 		one.send((&frame{b.MAC, a.MAC, etherIPv4, datagram(one.address, two.address, 9, 9, honest)}).bytes())
 		arrived := func(token []byte) bool {
 			return two.received(func(f []byte) bool { return bytes.Contains(f, token) })
@@ -150,7 +150,7 @@ func TestOverlappingNetworks(t *testing.T) {
 	}
 	for i := range pairs {
 		pairs[i][0].serve(80)
-		token := []byte(uuid.NewString())
+		token := []byte(uuid.NewV4().String())
 		_, err := pairs[i][1].connect(l, pairs[i][0].address, 80).Write(token)
 		require.NoError(t, err)
 		eventually(t, func() bool {

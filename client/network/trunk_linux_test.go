@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
@@ -28,7 +28,7 @@ func TestTrunk(t *testing.T) {
 	a, b := l.port(here, red, open), l.port(there, blue, open)
 	l.rule(networks.SecurityGroupRule{GroupID: sub.Groups[0], IPVersion: 4, Protocol: "udp", PortMin: new(7),
 		PortMax: new(7)})
-	id, instance := structs.TrunkID(uuid.NewString()), structs.InstanceID(uuid.NewString())
+	id, instance := structs.TrunkID(uuid.NewV4().String()), structs.InstanceID(uuid.NewV4().String())
 	propose(l, networks.TrunkPut, &networks.TrunkPutRequest{Trunks: []networks.Trunk{{ID: id, PortID: parent.ID,
 		Subports: []networks.Subport{{PortID: sub.ID, VLAN: 100}}}}})
 	l.changePort(parent.ID, func(p *networks.Port) { p.DeviceID, p.Binding.HostID = string(instance), here.id })
@@ -93,9 +93,9 @@ func TestSubportDoesNotPassTheLimitOfAFlavor(t *testing.T) {
 	h, n := l.hosts[0], l.network(networks.Network{}, "10.0.1.0/24")
 	free := func(p *networks.Port) { p.DeviceID, p.DeviceOwner, p.Binding = "", "", networks.Binding{} }
 	parent, sub := l.port(h, n, free), l.port(h, n, free)
-	v := networks.Trunk{ID: structs.TrunkID(uuid.NewString()), PortID: parent.ID}
+	v := networks.Trunk{ID: structs.TrunkID(uuid.NewV4().String()), PortID: parent.ID}
 	propose(l, networks.TrunkPut, &networks.TrunkPutRequest{Trunks: []networks.Trunk{v}})
-	l.changePort(parent.ID, func(p *networks.Port) { p.DeviceID, p.Binding.HostID = uuid.NewString(), h.id })
+	l.changePort(parent.ID, func(p *networks.Port) { p.DeviceID, p.Binding.HostID = uuid.NewV4().String(), h.id })
 	l.apply()
 	tap, err := h.space.LinkByName(networks.DeviceName(parent.ID))
 	require.NoError(t, err)

@@ -5,8 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -38,7 +37,7 @@ func UnmanagedName(id structs.VolumeID) string { return "volume-" + string(id) }
 // CheckNoSnapshots returns the refusal of Manager.Unmanage if a volume has snapshots.
 func CheckNoSnapshots(ctx context.Context, m Manager, l *volumes.Layout) error {
 	found, err := m.Snapshots(ctx, l)
-	if i := slices.IndexFunc(found, func(s volumes.Manageable) bool { return uuid.Validate(s.Name) == nil }); i >= 0 {
+	if i := slices.IndexFunc(found, func(s volumes.Manageable) bool { return uuids.Valid(s.Name) }); i >= 0 {
 		return structs.Errorf(structs.KindInvalid, "the unmanaged snapshot %s would be lost: manage and delete it first",
 			found[i].Name)
 	}

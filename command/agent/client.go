@@ -13,8 +13,7 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/client"
 	"github.com/kilonova-cloud/kilonova/client/configdrive"
@@ -61,7 +60,7 @@ func (a *agent) newClient() error {
 	if c.CPUMetrics {
 		cfg.Metrics = client.NewCPUMonitor("/proc", "/sys").Measure
 	}
-	a.session = uuid.NewString()
+	a.session = uuid.NewV4().String()
 	a.client = client.New(cfg, a.session)
 	name := c.Drivers[0]
 	if a.drivers, err = newDriverSet(a, name); err != nil {

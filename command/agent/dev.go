@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
 	"al.essio.dev/pkg/shellescape"
-	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
@@ -245,7 +245,7 @@ func guestImage() string {
 // importGuest uploads the guest image. Without one, the fake driver gets a sector of zeros, because
 // it boots anything.
 func (a *agent) importGuest(ctx context.Context, owner structs.ProjectID, now structs.Time) error {
-	img := images.Image{ID: structs.ImageID(uuid.NewString()), Name: guestImageName, ProjectID: owner,
+	img := images.Image{ID: structs.ImageID(uuid.NewV4().String()), Name: guestImageName, ProjectID: owner,
 		Visibility: "public", Status: images.ImageActive,
 		DiskFormat: "qcow2", ContainerFormat: "bare", CreatedAt: now, UpdatedAt: now,
 		Properties: map[string]string{"os_admin_user": "root"}}

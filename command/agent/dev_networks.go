@@ -5,8 +5,7 @@ import (
 	"context"
 	"net/netip"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -68,7 +67,7 @@ func (a *agent) publicNetwork(ctx context.Context, owner structs.ProjectID, now 
 			return n.ID, nil
 		}
 	}
-	public := networks.Network{ID: structs.NetworkID(uuid.NewString()), External: true, IsDefault: true,
+	public := networks.Network{ID: structs.NetworkID(uuid.NewV4().String()), External: true, IsDefault: true,
 		MTU: 1500, Type: networks.TypeFlat, PhysicalNetwork: config.PublicNetwork}
 	public.ProjectID, public.Name = owner, config.PublicNetwork
 	gateway := netip.MustParsePrefix(cmp.Or(a.config.Client.Network.NATAddress, config.DefaultNATAddress))
@@ -93,7 +92,7 @@ func (a *agent) createNetwork(ctx context.Context, n networks.Network, address n
 		return err
 	}
 	cidr, gateway := address.Masked(), address.Addr()
-	s := networks.Subnet{ID: structs.SubnetID(uuid.NewString()), NetworkID: n.ID, CIDR: cidr, Gateway: gateway,
+	s := networks.Subnet{ID: structs.SubnetID(uuid.NewV4().String()), NetworkID: n.ID, CIDR: cidr, Gateway: gateway,
 		Pools: network.DefaultPools(cidr, gateway), NoDHCP: noDHCP}
 	s.ProjectID, s.Name = n.ProjectID, n.Name+"-subnet"
 	_, err := networks.SubnetCreate.Propose(ctx, a.server, &networks.SubnetCreateRequest{
@@ -104,12 +103,12 @@ func (a *agent) createNetwork(ctx context.Context, n networks.Network, address n
 // fillProject gives a project its network and router, and lets ping and ssh in.
 func (a *agent) fillProject(ctx context.Context, p structs.ProjectID, public structs.NetworkID,
 	now structs.Time) error {
-	private := networks.Network{ID: structs.NetworkID(uuid.NewString()), MTU: 1450, Type: networks.TypeVXLAN}
+	private := networks.Network{ID: structs.NetworkID(uuid.NewV4().String()), MTU: 1450, Type: networks.TypeVXLAN}
 	private.ProjectID, private.Name = p, PrivateNetwork
 	if err := a.createNetwork(ctx, private, devPrivateGateway, false, now); err != nil {
 		return err
 	}
-	router := networks.Router{ID: structs.RouterID(uuid.NewString()), ExternalID: public}
+	router := networks.Router{ID: structs.RouterID(uuid.NewV4().String()), ExternalID: public}
 	router.ProjectID, router.Name = p, Router
 	if _, err := networks.RouterCreate.Propose(ctx, a.server, &networks.RouterCreateRequest{
 		Routers: []networks.RouterSpec{{Router: router}}, Now: now}); err != nil {
@@ -124,8 +123,9 @@ func (a *agent) fillProject(ctx context.Context, p structs.ProjectID, public str
 	group, ssh := networks.DefaultGroupID(p), 22
 	_, err := networks.SecurityGroupRuleCreate.Propose(ctx, a.server, &networks.SecurityGroupRuleCreateRequest{
 		Rules: []networks.SecurityGroupRule{
-			{ID: structs.SecurityGroupRuleID(uuid.NewString()), GroupID: group, IPVersion: 4,
-				Protocol: "icmp"}, {ID: structs.SecurityGroupRuleID(uuid.NewString()), GroupID: group, IPVersion: 4,
+			{ID: structs.SecurityGroupRuleID(uuid.NewV4().String()), GroupID: group, IPVersion: 4,
+				Protocol: "icmp"},
+			{ID: structs.SecurityGroupRuleID(uuid.NewV4().String()), GroupID: group, IPVersion: 4,
 				Protocol: "tcp", PortMin: &ssh, PortMax: &ssh}}, Now: now})
 	if structs.IsKind(err, structs.KindConflict) { // the rules have outlived the project's last network
 		return nil

@@ -6,10 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -19,7 +19,7 @@ func persistentID(path string) (string, error) {
 	b, err := os.ReadFile(path)
 	if err == nil {
 		id := strings.TrimSpace(string(b))
-		if _, err := uuid.Parse(id); err != nil {
+		if _, err := uuids.Parse(id); err != nil {
 			return "", fmt.Errorf("%s does not hold a UUID: put back the file that was there, or remove it to "+
 				"begin as a new agent", path)
 		}
@@ -28,7 +28,7 @@ func persistentID(path string) (string, error) {
 	if !errors.Is(err, os.ErrNotExist) {
 		return "", err
 	}
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	return id, secretfile.Install(path, []byte(id+"\n"))
 }
 
@@ -78,8 +78,9 @@ func namedHosts(dir string, names []string) (hosts []localHost, err error) {
 	if err != nil {
 		return nil, err
 	}
+	namespace, _ := uuids.Parse(space) // persistentID has checked it
 	for _, name := range names {
-		h := localHost{derivedID(uuid.MustParse(space), name), name, name, common, filepath.Join(dir, name)}
+		h := localHost{derivedID(namespace, name), name, name, common, filepath.Join(dir, name)}
 		if _, err := os.Stat(h.prefix); err == nil {
 			id, err := persistentID(h.prefix)
 			if err != nil {

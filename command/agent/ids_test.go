@@ -4,14 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 )
 
 func TestSimulatedHostsShareOneIDFile(t *testing.T) {
 	t.Parallel()
-	dir, old := t.TempDir(), uuid.NewString()
+	dir, old := t.TempDir(), uuid.NewV4().String()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "a-2"), []byte(old), 0o600))
 	hosts, err := simulatedHosts(dir, "a", 50)
 	require.NoError(t, err)

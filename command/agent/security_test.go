@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/cli"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
@@ -64,7 +64,7 @@ func (r *rigged) machine(id structs.HostID, name string) *machine {
 	return &machine{r: r, dir: membership.Dir(r.TempDir()), Host: admission.Host{ID: id, Name: name}}
 }
 
-func newHostID() structs.HostID { return structs.HostID(uuid.NewString()) }
+func newHostID() structs.HostID { return structs.HostID(uuid.NewV4().String()) }
 
 func (m *machine) join(t *membership.Token) error {
 	ctx, cancel := context.WithTimeout(m.r.Context(), testwait.Timeout)

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/client"
@@ -22,6 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/command/agent/gctune"
 	"github.com/kilonova-cloud/kilonova/drivers/fake"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -167,7 +168,7 @@ func agentsFor(first *agent, n int) (agents []*agent) {
 	hosts := make([]localHost, n)
 	for i := range hosts {
 		name := fmt.Sprintf("%s-%d", first.config.Name, i+1)
-		hosts[i] = localHost{name: name, forDriver: name, id: derivedID(uuid.NameSpaceDNS, name)}
+		hosts[i] = localHost{name: name, forDriver: name, id: derivedID(uuids.DNS, name)}
 	}
 	if first.config.TLS.Auto {
 		n = hostsPerCertificate
@@ -211,7 +212,7 @@ func (a *agent) openSimulated(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.client = client.New(cfg, uuid.NewString())
+	a.client = client.New(cfg, uuid.NewV4().String())
 	a.member.Register(a.rpc, a.pool, a.rpcAddr, nil)
 	go a.rpc.Serve()
 	return a.useCertificates(a.config.TLS)
@@ -306,5 +307,5 @@ func (s *simulator) stop() {
 
 // derivedID returns the id of a simulated host.
 func derivedID(space uuid.UUID, name string) structs.HostID {
-	return structs.HostID(uuid.NewSHA1(space, []byte(name)).String())
+	return structs.HostID(uuids.Derive(space, name))
 }

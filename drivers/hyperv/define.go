@@ -6,10 +6,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 // resource is a kind of device.
@@ -43,7 +43,7 @@ func (r resource) with(values wmi.Values) wmi.Settings {
 }
 
 // busID returns the identity that a new device has on the guest's bus.
-func busID() []string { return []string{"{" + uuid.NewString() + "}"} }
+func busID() []string { return []string{"{" + uuid.NewV4().String() + "}"} }
 
 // add gives the virtual machine a device, and returns its path. A call that fails may have added it, so a
 // repetition looks for it first.
@@ -163,7 +163,7 @@ func (g *guest) createVM(ctx context.Context, subtype string) error {
 		"AutomaticSnapshotsEnabled": false,
 		"ChassisAssetTag":           "OpenStack Nova", // cloud-init looks for it
 	})
-	if uuid.Validate(g.id) == nil {
+	if uuids.Valid(g.id) {
 		values["BIOSGUID"] = "{" + g.id + "}"
 	}
 	if err := g.do(ctx, systemService, "DefineSystem", wmi.Values{

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -111,7 +111,7 @@ func qemuImg(t testing.TB, args ...string) []byte {
 }
 
 func (s *storageLab) newImage(t testing.TB, format string) *driver.Image {
-	return &driver.Image{ID: uuid.NewString(), Path: s.newDisk(t, format), Format: format, DiskFormat: format,
+	return &driver.Image{ID: uuid.NewV4().String(), Path: s.newDisk(t, format), Format: format, DiskFormat: format,
 		SHA512: rand.Text(), VirtualSize: 64 << 20}
 }
 
@@ -126,14 +126,14 @@ func (s *storageLab) lun(target string, lun int) driver.Volume {
 	const portal, user, secret = "192.0.2.1:3260", "user", "secret-of-chap"
 	iqn := "iqn.2010-10.org.openstack:" + target
 	s.give(func(h *simulator.Host) { h.AddTarget(portal, iqn, user, secret, lun) })
-	return driver.Volume{ID: uuid.NewString(), BootIndex: -1,
+	return driver.Volume{ID: uuid.NewV4().String(), BootIndex: -1,
 		ISCSI: &driver.ISCSIVolume{Portals: []string{portal}, IQN: iqn, LUN: lun, User: user, Password: secret}}
 }
 
 func (s *storageLab) smb(t testing.TB) driver.Volume {
 	const share, user, password = `\\files\cinder`, "cinder", "secret-of-smb"
 	s.give(func(h *simulator.Host) { h.AddShare(share, s.dir, user, password) })
-	return driver.Volume{ID: uuid.NewString(), BootIndex: -1, SMB: &driver.SMBVolume{Share: share,
+	return driver.Volume{ID: uuid.NewV4().String(), BootIndex: -1, SMB: &driver.SMBVolume{Share: share,
 		File: filepath.Base(s.newDisk(t, "vhdx")), Format: "vhdx", User: user, Password: password}}
 }
 
@@ -150,7 +150,8 @@ var anyIPv4 = netip.MustParsePrefix("0.0.0.0/0")
 func newInterface(testing.TB) driver.Interface {
 	var mac [3]byte
 	_, _ = rand.Read(mac[:]) // never fails
-	return driver.Interface{ID: uuid.NewString(), MAC: fmt.Sprintf("fa:16:3e:%02x:%02x:%02x", mac[0], mac[1], mac[2]),
+	return driver.Interface{ID: uuid.NewV4().String(),
+		MAC: fmt.Sprintf("fa:16:3e:%02x:%02x:%02x", mac[0], mac[1], mac[2]),
 		SwitchPort: &driver.SwitchPortInterface{Switch: awkward, VLAN: 7, Filter: &driver.PortFilter{
 			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32"), netip.MustParsePrefix("fe80::7/128")},
 			Rules:     []driver.FilterRule{{Remote: anyIPv4}, {Remote: netip.MustParsePrefix("::/0")}},
@@ -162,8 +163,9 @@ func (l *lab) spec() *driver.InstanceSpec {
 	drive := filepath.Join(l.storage.dir, rand.Text())
 	require.NoError(l.t, os.WriteFile(drive, []byte("config drive"), 0o600))
 	return &driver.InstanceSpec{
-		InstanceRef: driver.InstanceRef{InstanceID: uuid.NewString(), OperationID: uuid.NewString(), Generation: 1},
-		Name:        awkward, VCPUs: 1, MemoryMiB: 128, RootGiB: 1, Image: l.storage.image, ConfigDrivePath: drive,
+		InstanceRef: driver.InstanceRef{InstanceID: uuid.NewV4().String(), OperationID: uuid.NewV4().String(),
+			Generation: 1},
+		Name: awkward, VCPUs: 1, MemoryMiB: 128, RootGiB: 1, Image: l.storage.image, ConfigDrivePath: drive,
 		PowerOn: true,
 	}
 }
@@ -201,7 +203,8 @@ func (l *lab) create(spec *driver.InstanceSpec) *driver.InstanceSpec {
 
 // next returns the reference of a new operation.
 func next(spec *driver.InstanceSpec) *driver.InstanceRef {
-	return &driver.InstanceRef{InstanceID: spec.InstanceID, OperationID: uuid.NewString(), Generation: spec.Generation}
+	return &driver.InstanceRef{InstanceID: spec.InstanceID, OperationID: uuid.NewV4().String(),
+		Generation: spec.Generation}
 }
 
 func (l *lab) stop(spec *driver.InstanceSpec) {

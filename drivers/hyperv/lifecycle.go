@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -190,7 +189,7 @@ func (d *Driver) Rebuild(ctx context.Context, spec *driver.InstanceSpec) (st *dr
 		if g.vm == nil && (!g.shapedBy(spec.InstanceRef) || !g.record.Unfinished) {
 			return notFound(g.id)
 		}
-		g.rebuilds, g.call = true, cmp.Or(g.call, uuid.NewString()) // new disks need new names
+		g.rebuilds, g.call = true, cmp.Or(g.call, uuid.NewV4().String()) // new disks need new names
 		st, err = g.install(ctx, spec)
 		return err
 	})

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -114,7 +113,7 @@ func (h *host) folder(id string) string { return filepath.Join(h.cfg.InstancesDi
 // one arrives with the folder that it has on its source.
 func (h *host) owner(s *vmSetting) (id string, ours bool) {
 	id, ours = strings.CutPrefix(s.ElementName, namePrefix)
-	arrives := s.VirtualSystemType == planned && uuid.Validate(id) == nil // not an operator's "kilonova-server"
+	arrives := s.VirtualSystemType == planned && uuids.Valid(id) // not an operator's "kilonova-server"
 	return id, ours && (arrives || s.isIn(h.folder(id)))
 }
 

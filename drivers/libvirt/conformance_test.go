@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
@@ -41,7 +41,7 @@ func TestConformance(t *testing.T) {
 // ownDirs returns the settings of a host of its own on the bed's libvirtd: what tells hosts apart is
 // the folder of their instances.
 func (b *testBed) ownDirs(t testing.TB) map[string]any {
-	dir := filepath.Join(b.dir, uuid.NewString()[:4])
+	dir := filepath.Join(b.dir, uuid.NewV4().String()[:4])
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
 	return map[string]any{"instances_dir": filepath.Join(dir, "i"), "state_dir": filepath.Join(dir, "s"),
 		"soft_reboot_timeout": "100ms"} // for blank guests, which never shut down

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -28,7 +28,7 @@ func (b *testBed) tpmHost(t *testing.T) *testHost {
 }
 
 func encrypt(spec *driver.InstanceSpec) *driver.InstanceSpec {
-	spec.Key, spec.ExtraSpecs = []byte(uuid.NewString()), map[string]string{"hw:ephemeral_encryption": "true"}
+	spec.Key, spec.ExtraSpecs = []byte(uuid.NewV4().String()), map[string]string{"hw:ephemeral_encryption": "true"}
 	spec.RootGiB, spec.EphemeralGiB, spec.SwapMiB = 1, 1, 4
 	spec.EphemeralDisks = []driver.EphemeralDisk{{GiB: 1}}
 	return spec
@@ -170,8 +170,8 @@ func TestEncryptedGuest(t *testing.T) {
 
 // encryptedImage takes a snapshot with a new key.
 func (h *testHost) encryptedImage(spec *driver.InstanceSpec, dir string) *driver.Image {
-	id := uuid.NewString()
-	image := &driver.Image{ID: id, Path: filepath.Join(dir, id), Format: "qcow2", Key: []byte(uuid.NewString())}
+	id := uuid.NewV4().String()
+	image := &driver.Image{ID: id, Path: filepath.Join(dir, id), Format: "qcow2", Key: []byte(uuid.NewV4().String())}
 	must(h.t, h.Snapshot(h.t.Context(), &driver.SnapshotRequest{InstanceRef: next(spec).InstanceRef,
 		Format: image.Format, Path: image.Path, Key: string(image.Key)}))
 	return image

@@ -2,9 +2,9 @@ package libvirt
 
 import (
 	"testing"
+	"uuid"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"

@@ -10,8 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -128,7 +127,7 @@ func readHostID(stateDir string) (string, error) {
 	path := filepath.Join(stateDir, "host-id")
 	id, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		id = []byte(uuid.NewString())
+		id = []byte(uuid.NewV4().String())
 		err = atomicfile.Write(path, id, 0o600)
 	}
 	return string(id), err

@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"uuid"
 
 	"libvirt.org/go/libvirtxml"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"uuid"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -62,7 +62,7 @@ func (w *workbench) plan(t *testing.T, request string) *domain.Plan {
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
 	require.NoError(t, w.owner.take(dir))
 	plan := domaintest.Plan(t, request, w.platform, dir)
-	plan.Spec.InstanceID, plan.Name = uuid.NewString(), filepath.Base(dir)
+	plan.Spec.InstanceID, plan.Name = uuid.NewV4().String(), filepath.Base(dir)
 	for i, disk := range plan.Disks {
 		require.NoError(t, os.WriteFile(disk.Path, nil, 0o600))
 		require.NoError(t, os.Truncate(disk.Path, 1<<20))

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -138,7 +138,7 @@ func (h *testHost) requireMarks(spec *driver.InstanceSpec) {
 // next returns the spec of a new operation, as the agent sends it: without the image.
 func next(spec *driver.InstanceSpec) *driver.InstanceSpec {
 	s := *spec
-	s.OperationID, s.Image, s.ImageProperties = uuid.NewString(), nil, spec.Properties()
+	s.OperationID, s.Image, s.ImageProperties = uuid.NewV4().String(), nil, spec.Properties()
 	return &s
 }
 
@@ -230,7 +230,7 @@ func TestRevertedResizeRestoresTheDisks(t *testing.T) {
 	require.Equal(t, []int64{gib, gib}, []int64{h.size(spec, domain.Root), h.size(spec, domain.Ephemeral)})
 
 	// The disks of a resize that was never confirmed must not come back when a later one fails.
-	larger.OperationID = uuid.NewString()
+	larger.OperationID = uuid.NewV4().String()
 	must(t, h.Resize(t.Context(), larger))
 	must(t, h.RevertResize(t.Context(), next(larger)))
 	require.Equal(t, 2*gib, h.size(spec, domain.Root))

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
@@ -71,7 +71,7 @@ func (b *testBed) archive(t *testing.T, files ...tar.Header) string {
 		_, err := w.Write([]byte(content))
 		must(t, err)
 	}
-	path := filepath.Join(b.dir, uuid.NewString())
+	path := filepath.Join(b.dir, uuid.NewV4().String())
 	must(t, errors.Join(w.Close(), zipped.Close(), os.WriteFile(path, packed.Bytes(), 0o600)))
 	return path
 }

@@ -3,9 +3,9 @@ package libvirt
 import (
 	"context"
 	"strings"
+	"uuid"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/google/uuid"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )

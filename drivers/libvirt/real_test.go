@@ -20,8 +20,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
@@ -290,7 +290,7 @@ func testLogger(t testing.TB) hclog.Logger {
 // spec returns a small guest that has not been made yet.
 func (b *testBed) spec(t testing.TB, hostname string) *driver.InstanceSpec {
 	t.Helper()
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	return &driver.InstanceSpec{
 		InstanceRef: driver.InstanceRef{InstanceID: id, OperationID: "create-" + id, Generation: 1},
 		Name:        "the " + hostname, Hostname: hostname, ProjectID: "p", UserID: "u",
@@ -443,7 +443,7 @@ func (l *login) enter(line string) {
 func (l *login) run(command string) {
 	l.t.Helper()
 	// What the shell echoes of the command does not have the mark in one piece.
-	mark := "done-" + uuid.NewString()[:8]
+	mark := "done-" + uuid.NewV4().String()[:8]
 	l.enter(command + "; echo " + mark[:4] + `""` + mark[4:])
 	waitConsole(l.t, l.d, l.id, mark, 1)
 }

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -18,9 +18,9 @@ import (
 // Running guests of the releases have their sockets in directories of up to 58 bytes.
 func TestSocketsOfShortDirectoriesKeepTheirPaths(t *testing.T) {
 	t.Parallel()
-	short := newFolder("/"+strings.Repeat("x", 57), uuid.NewString())
+	short := newFolder("/"+strings.Repeat("x", 57), uuid.NewV4().String())
 	require.Equal(t, short.path(), short.sockets())
-	long := newFolder("/"+strings.Repeat("x", 58), uuid.NewString())
+	long := newFolder("/"+strings.Repeat("x", 58), uuid.NewV4().String())
 	require.NotEqual(t, long.path(), long.sockets())
 	require.Equal(t, "/old/ttyS3.sock /old/disk",
 		long.movePaths(long.sockets()+"/ttyS3.sock "+long.file("disk"), &destination{Folder: "/old"}))

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -32,14 +32,14 @@ type volumeServer struct {
 
 // volumeFile returns a path that QEMU can reach, and removes the file when the test ends.
 func (b *testBed) volumeFile(t testing.TB) string {
-	path := filepath.Join(b.dir, "volume-"+uuid.NewString()[:8])
+	path := filepath.Join(b.dir, "volume-"+uuid.NewV4().String()[:8])
 	t.Cleanup(func() { must(t, removeFiles(path)) })
 	return path
 }
 
 // serve starts a server of a file. It is stopped when the test ends.
 func (b *testBed) serve(t testing.TB, v driver.Volume, file string) *volumeServer {
-	v.NBD = &driver.NBDVolume{Socket: b.volumeFile(t), Export: uuid.NewString()}
+	v.NBD = &driver.NBDVolume{Socket: b.volumeFile(t), Export: uuid.NewV4().String()}
 	s := &volumeServer{Volume: v, t: t, file: file}
 	t.Cleanup(s.kill)
 	s.start()
@@ -50,7 +50,7 @@ func (b *testBed) serve(t testing.TB, v driver.Volume, file string) *volumeServe
 func (b *testBed) blankVolume(t testing.TB, device string) *volumeServer {
 	file := b.volumeFile(t)
 	must(t, sparse(file, 16*mib))
-	return b.serve(t, driver.Volume{ID: uuid.NewString(), Device: device, BootIndex: -1}, file)
+	return b.serve(t, driver.Volume{ID: uuid.NewV4().String(), Device: device, BootIndex: -1}, file)
 }
 
 // rootVolume serves a copy of the guest image.
@@ -58,7 +58,7 @@ func (b *testBed) rootVolume(t testing.TB) *volumeServer {
 	file := b.volumeFile(t)
 	_, err := disktool.Run(t.Context(), "qemu-img", "convert", "-f", "qcow2", "-O", "raw", b.image, file)
 	must(t, err)
-	return b.serve(t, driver.Volume{ID: uuid.NewString(), Device: "vda"}, file)
+	return b.serve(t, driver.Volume{ID: uuid.NewV4().String(), Device: "vda"}, file)
 }
 
 // encryptedVolume serves 16 MiB behind a LUKS header.
@@ -69,7 +69,7 @@ func (b *testBed) encryptedVolume(t testing.TB, device string) *volumeServer {
 			"secret,id=s,data="+passphrase, "-o", "key-secret=s,iter-time=10", file, "16M")
 		return strings.TrimPrefix(fmt.Sprint(err), "<nil>")
 	})
-	return b.serve(t, driver.Volume{ID: uuid.NewString(), Device: device, BootIndex: -1,
+	return b.serve(t, driver.Volume{ID: uuid.NewV4().String(), Device: device, BootIndex: -1,
 		Encryption: &driver.VolumeEncryption{Format: "luks", Passphrase: []byte(passphrase)}}, file)
 }
 
@@ -158,7 +158,7 @@ func (l *login) requireAllBlocks(vdb *volumeServer) {
 // require fails the test unless a command succeeds in the guest.
 func (l *login) require(command string) {
 	l.t.Helper()
-	mark := uuid.NewString()[:8]
+	mark := uuid.NewV4().String()[:8]
 	l.run(command + "; echo " + mark + "=$?")
 	text := console(l.t, l.d, l.id)
 	require.True(l.t, strings.Contains(text, mark+"=0"), "%s", consolelog.LastLines([]byte(text), 15))

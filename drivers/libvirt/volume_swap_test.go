@@ -5,9 +5,9 @@ package libvirt
 import (
 	"os"
 	"testing"
+	"uuid"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -16,7 +16,7 @@ import (
 func TestSwapVolume(t *testing.T) {
 	t.Parallel()
 	b := realBed(t)
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	place := func() *volumeServer {
 		file := b.volumeFile(t)
 		must(t, sparse(file, 16*mib))

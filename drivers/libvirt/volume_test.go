@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -243,9 +243,9 @@ func detachWaitsForTheLastFlush(h *testHost, spec *driver.InstanceSpec, l *login
 // filesComeAndGo attaches a qcow2 file and a read-only raw one to a guest without a SCSI controller.
 func filesComeAndGo(h *testHost, spec *driver.InstanceSpec, l *login) {
 	t := h.t
-	qcow2 := driver.Volume{ID: uuid.NewString(), Device: "vdk", Bus: "scsi", BootIndex: -1,
+	qcow2 := driver.Volume{ID: uuid.NewV4().String(), Device: "vdk", Bus: "scsi", BootIndex: -1,
 		Limits: &driver.VolumeLimits{TotalIOPS: 500}, File: &driver.FileVolume{Path: h.bed.volumeFile(t), Format: "qcow2"}}
-	raw := driver.Volume{ID: uuid.NewString(), Device: "vdk", Bus: "scsi", BootIndex: -1, ReadOnly: true,
+	raw := driver.Volume{ID: uuid.NewV4().String(), Device: "vdk", Bus: "scsi", BootIndex: -1, ReadOnly: true,
 		File: &driver.FileVolume{Path: h.bed.volumeFile(t), Format: "raw"}}
 	must(t, h.host.storage.qemuImg.Create(t.Context(), &domain.Disk{Path: qcow2.File.Path}, mib, nil))
 	must(t, sparse(raw.File.Path, mib))
@@ -280,7 +280,7 @@ func TestLiveMigrationOfAWritingGuest(t *testing.T) {
 	pair := b.migrating(t)
 	here := []*volumeServer{b.blankVolume(t, "vdb"), b.encryptedVolume(t, "vdc")}
 	there := []*volumeServer{here[0].elsewhere(b), here[1].elsewhere(b)}
-	file := driver.Volume{ID: uuid.NewString(), Device: "vdd", BootIndex: -1, Cache: driver.CacheNone,
+	file := driver.Volume{ID: uuid.NewV4().String(), Device: "vdd", BootIndex: -1, Cache: driver.CacheNone,
 		File: &driver.FileVolume{Path: b.volumeFile(t), Format: "raw"}}
 	must(t, sparse(file.File.Path, mib))
 	m := &move{t: t, from: pair[0].host(t, nil), to: pair[1].host(t, nil), spec: b.spec(t, "writing"),

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"github.com/vmware/govmomi/nfc"
@@ -92,7 +92,7 @@ func (l *lab) file(content []byte) string {
 func (l *lab) spec(properties ...string) *driver.InstanceSpec {
 	header := binary.LittleEndian.AppendUint64([]byte("KDMV\x03\x00\x00\x00\x01\x00\x03\x00"), 2048)
 	spec := &driver.InstanceSpec{VCPUs: 1, MemoryMiB: 128, RootGiB: 1, PowerOn: true,
-		InstanceRef:     driver.InstanceRef{InstanceID: uuid.NewString(), OperationID: "create", Generation: 1},
+		InstanceRef:     driver.InstanceRef{InstanceID: uuid.NewV4().String(), OperationID: "create", Generation: 1},
 		Image:           &driver.Image{Format: "vmdk", Path: l.file(append(header, make([]byte, 1004)...))},
 		ImageProperties: map[string]string{}}
 	spec.Image.SHA512 = "0123456789abcdef"
@@ -126,12 +126,14 @@ func (l *lab) devices(id string, kind types.BaseVirtualDevice) object.VirtualDev
 func port(on string, vlan int) driver.Interface {
 	mac := make([]byte, 3)
 	_, _ = rand.Read(mac)
-	return driver.Interface{ID: uuid.NewString(), MAC: fmt.Sprintf("fa:16:3e:%02x:%02x:%02x", mac[0], mac[1], mac[2]),
+	return driver.Interface{ID: uuid.NewV4().String(),
+		MAC:        fmt.Sprintf("fa:16:3e:%02x:%02x:%02x", mac[0], mac[1], mac[2]),
 		SwitchPort: &driver.SwitchPortInterface{Switch: on, VLAN: vlan}}
 }
 
 func next(spec *driver.InstanceSpec) driver.InstanceRef {
-	return driver.InstanceRef{InstanceID: spec.InstanceID, OperationID: uuid.NewString(), Generation: spec.Generation}
+	return driver.InstanceRef{InstanceID: spec.InstanceID, OperationID: uuid.NewV4().String(),
+		Generation: spec.Generation}
 }
 
 func (l *lab) harness(host string) *conformance.Harness {

@@ -6,8 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/types"
 
@@ -96,7 +96,7 @@ func hardware(spec *driver.InstanceSpec, disks []*disk) (config types.VirtualMac
 	if strings.HasPrefix(spec.MachineType, "vmx-") {
 		config.Version = spec.MachineType
 	}
-	if uuid.Validate(spec.InstanceID) == nil {
+	if _, err := uuid.Parse(spec.InstanceID); err == nil {
 		config.Uuid = spec.InstanceID // the guest reads it from its firmware
 	}
 	property("hw_disk_bus", diskBuses)

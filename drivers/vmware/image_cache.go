@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
@@ -74,7 +74,7 @@ func (c *cluster) lockImage(ctx context.Context, r imageRecord) (unlock func(), 
 // template returns the image's template on the cluster's datastore. If it is missing, it uploads the image.
 // The upload goes on when ctx ends, for the repetition of the call and for other builds.
 func (d *Driver) template(ctx context.Context, c *cluster, image source) (*object.VirtualMachine, error) {
-	want := imageRecord{Content: image.content, Datastore: c.datastore.Value, UUID: uuid.NewString()}
+	want := imageRecord{Content: image.content, Datastore: c.datastore.Value, UUID: uuid.NewV4().String()}
 	unlock, err := c.lockImage(ctx, want)
 	if err != nil {
 		return nil, err

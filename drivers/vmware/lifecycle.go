@@ -5,8 +5,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
@@ -155,7 +155,7 @@ func (c *cluster) importGuest(ctx context.Context, spec *driver.InstanceSpec, pl
 	// Until a cold migration is confirmed, the folder has two VMs of the instance.
 	suffix := sha256.Sum256([]byte(spec.OperationID + c.compute.Value))
 	name := fmt.Sprintf("%s-%x", spec.InstanceID, suffix[:4])
-	r := record{Instance: spec.InstanceID, UUID: uuid.NewString(), Stage: stageImporting, Disks: len(plan.disks),
+	r := record{Instance: spec.InstanceID, UUID: uuid.NewV4().String(), Stage: stageImporting, Disks: len(plan.disks),
 		Generation: spec.Generation, Ports: map[string]string{}, CardModel: spec.Properties()["hw_vif_model"]}
 	for _, nic := range spec.Interfaces {
 		r.Ports[nic.ID] = nic.MAC

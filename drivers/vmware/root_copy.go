@@ -5,8 +5,8 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/types"
@@ -85,7 +85,7 @@ func (g *guest) renewRootUUID(ctx context.Context) error {
 	if !ok {
 		return conflict("the copy of the image is a %T (want a flat disk)", root.Backing)
 	}
-	backing.Uuid = "6000C29" + uuid.NewString()[7:] // VMware's prefix
+	backing.Uuid = "6000C29" + uuid.NewV4().String()[7:] // VMware's prefix
 	return g.reconfigure(ctx, types.VirtualMachineConfigSpec{
 		DeviceChange: deviceChange(types.VirtualDeviceConfigSpecOperationEdit, root)})
 }

@@ -5,8 +5,8 @@ package host
 import (
 	"fmt"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
@@ -19,9 +19,9 @@ func TestLinksOfOthersAreNotFollowed(t *testing.T) {
 	m.prepareCalls()
 	m.run(`sudo sh -ec 'truncate -s 1M /var/lib/blank; mkdir /srv/nfs /mnt/guests; ln -s /etc/shadow /srv/nfs/link
 		echo "/srv/nfs 192.0.2.0/24(rw,no_root_squash,no_subtree_check)" >/etc/exports; systemctl start nfs-server'`)
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	ref := func() driver.InstanceRef {
-		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewString(), Generation: 1}
+		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewV4().String(), Generation: 1}
 	}
 	use := func() {
 		m.call(nil, "Create", &driver.InstanceSpec{InstanceRef: ref(), Hostname: "guest", VCPUs: 1, MemoryMiB: 32,

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
@@ -88,7 +88,7 @@ func TestNVMe(t *testing.T) {
 
 	uuids, nguids := map[string]string{}, map[string]string{}
 	for _, name := range []string{"a", "b", "c", "d"} {
-		uuids[name], nguids[name] = uuid.NewString(), uuid.NewString()
+		uuids[name], nguids[name] = uuid.NewV4().String(), uuid.NewV4().String()
 	}
 	namespace := func(nqn string, number int, name string) string {
 		return fmt.Sprintf("namespace %s %d /srv/%s %s %s\n", nqn, number, name, uuids[name], nguids[name])
@@ -105,9 +105,9 @@ func TestNVMe(t *testing.T) {
 		first.run("sudo dd if=/dev/zero of=/srv/a seek=1 count=1 conv=notrunc,fsync status=none")
 	}
 
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	ref := func() driver.InstanceRef {
-		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewString(), Generation: 1}
+		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewV4().String(), Generation: 1}
 	}
 	portals := []string{first.address + ":4420", secondPortal + ":4420"}
 	spec := &driver.InstanceSpec{InstanceRef: ref(), Hostname: "guest", VCPUs: 1, MemoryMiB: 32, PowerOn: true,
@@ -227,12 +227,12 @@ func TestCinderWithNVMe(t *testing.T) {
 	m.awaitBoot()
 	m.install()
 
-	rootUUID := uuid.NewString()
+	rootUUID := uuid.NewV4().String()
 	m.send(built(t, "guest-image/disk.qcow2"), "guest.qcow2")
 	m.run("sudo qemu-img convert guest.qcow2 /srv/root; sudo truncate -s 128M /srv/root /srv/data")
 	m.run(fmt.Sprintf("sudo tee /etc/target.sh >/dev/null <<'E'\n%sport 1 %s; subsystem %s $(cat /etc/nvme/hostnqn)\n"+
 		"namespace %[3]s 1 /srv/root %s %[4]s; namespace %[3]s 2 /srv/data %[5]s %[5]s\nE",
-		nvmeTarget, m.address, sharedNQN, rootUUID, uuid.NewString()))
+		nvmeTarget, m.address, sharedNQN, rootUUID, uuid.NewV4().String()))
 	m.run("sudo tee /etc/systemd/system/target.service >/dev/null <<E\n" + targetUnit + "E\n" +
 		"sudo systemctl enable --now target.service 2>&1")
 	m.run(`echo 'server {

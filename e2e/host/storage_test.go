@@ -12,9 +12,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"uuid"
 
 	"al.essio.dev/pkg/shellescape"
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
@@ -80,7 +80,7 @@ func (m *machine) prepareCalls() {
 	m.awaitBoot()
 	m.send(program, asDriver)
 	m.run(`sudo install ` + asDriver + ` /usr/local/bin
-		printf 'auth_tcp="none"\nhost_uuid="` + uuid.NewString() + `"\n' | sudo tee -a /etc/libvirt/libvirtd.conf
+		printf 'auth_tcp="none"\nhost_uuid="` + uuid.NewV4().String() + `"\n' | sudo tee -a /etc/libvirt/libvirtd.conf
 		sudo systemctl stop libvirtd; sudo systemctl start libvirtd-tcp.socket`)
 }
 
@@ -158,9 +158,9 @@ func TestMultipathAndNFS(t *testing.T) {
 	second.call(&connector, "VolumeConnector", nil)
 	require.Equal(t, driver.VolumeConnector{Host: "node-2", InitiatorName: "iqn.2026-01.example:node-2",
 		Multipath: true, Attributes: connector.Attributes}, connector)
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	ref := func() driver.InstanceRef {
-		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewString(), Generation: 1}
+		return driver.InstanceRef{InstanceID: id, OperationID: uuid.NewV4().String(), Generation: 1}
 	}
 	spec := &driver.InstanceSpec{InstanceRef: ref(), Hostname: "guest", VCPUs: 1, MemoryMiB: 32, PowerOn: true,
 		Image: &driver.Image{ID: "blank", Path: "/var/lib/blank", Format: "raw"},

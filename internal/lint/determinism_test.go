@@ -52,8 +52,7 @@ var excusedImports = map[string]string{
 // forbiddenCalls are nondeterministic functions of packages that may be imported.
 var forbiddenCalls = map[string][]string{
 	"time": {"Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick", "Sleep"},
-	"github.com/google/uuid": {"New", "NewString", "NewRandom", "NewUUID", "NewV6", "NewV7", "NewRandomFromReader",
-		"Must"},
+	"uuid": {"New", "NewV4", "NewV7"},
 }
 
 // pureNames are the only names that may be used of packages that also reach the network, such as

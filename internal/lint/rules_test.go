@@ -24,14 +24,14 @@ import (
 	"math/rand"
 	clock "time"
 
-	"github.com/google/uuid"
+	"uuid"
 )
 
 func f() {
 	_ = clock.Now()
 	_ = clock.Second
-	_ = uuid.NewString()
-	_ = uuid.NewSHA1(uuid.NameSpaceDNS, nil)
+	_ = uuid.NewV4()
+	_ = uuid.Nil()
 	go f()
 	_ = rand.Int()
 }
@@ -39,7 +39,7 @@ func f() {
 	require.True(t, !s.test)
 	require.ElementsMatch(t, []string{"nomadlike/fsm/planted.go imports math/rand",
 		"nomadlike/fsm/planted.go:11:6 uses clock.Now",
-		"nomadlike/fsm/planted.go:13:6 uses uuid.NewString", "nomadlike/fsm/planted.go:15:2 starts a goroutine"},
+		"nomadlike/fsm/planted.go:13:6 uses uuid.NewV4", "nomadlike/fsm/planted.go:15:2 starts a goroutine"},
 		nondeterministic(s))
 }
 

@@ -10,10 +10,11 @@ import (
 	"net/netip"
 	"runtime"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -26,7 +27,7 @@ var benchInstances = flag.Int("instances", 100_000, "number of instances in Benc
 
 // idOf returns the same UUID for the same kind and number.
 func idOf[ID ~string](kind string, n int) ID {
-	return ID(uuid.NewSHA1(uuid.Nil, fmt.Append(nil, kind, n)).String())
+	return ID(uuids.Derive(uuid.Nil(), fmt.Sprint(kind, n)))
 }
 
 // putBuilt stores the records that the build of an instance with a port and a volume leaves.

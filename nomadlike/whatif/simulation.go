@@ -11,8 +11,7 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"

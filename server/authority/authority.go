@@ -16,8 +16,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/authorities"
@@ -103,7 +102,7 @@ func Issue(ctx context.Context, core nomadlike.Core, c policy.Caller,
 	if err := Authorize(c, RuleIssue); err != nil {
 		return nil, "", err
 	}
-	id, now := uuid.New(), core.WallClock().Now()
+	id, now := uuid.NewV4(), core.WallClock().Now()
 	_, trusted := core.WallClock().Trusted()
 	template, err := req.template(now)
 	if err != nil {

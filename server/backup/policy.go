@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -28,7 +27,7 @@ var RuleSetPolicy = policy.Define("kilonova:backup_policies:set", policy.MemberO
 var policyName = lazyregexp.New(`^[a-zA-Z0-9][\w.-]{0,62}$`)
 
 func policyID(project structs.ProjectID, name string) string {
-	return uuid.NewSHA1(uuid.NameSpaceOID, []byte("backup-policy/"+string(project)+"/"+name)).String()
+	return uuids.Derive(uuids.OID, "backup-policy/"+string(project)+"/"+name)
 }
 
 // FindPolicy returns the policy with an id, or that of the caller's project with a name.
@@ -154,7 +153,7 @@ func isRootVolume(rd state.Reader, v *volumes.Volume) bool {
 const maxKept = 180
 
 func checkPolicy(p *backups.Policy) error {
-	if !policyName.MatchString(p.Name) || uuid.Validate(p.Name) == nil {
+	if !policyName.MatchString(p.Name) || uuids.Valid(p.Name) {
 		return invalid("invalid name %.80q of a policy (want 1 to 63 letters, digits and _.-, and no id)", p.Name)
 	}
 	if _, err := schedule.Parse(p.Cron, p.TimeZone); err != nil {

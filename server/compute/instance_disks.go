@@ -6,8 +6,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -51,7 +50,7 @@ func (c *instanceDisks) refuseAssistance(ctx context.Context, volumeID string) e
 
 func attachmentOf(rd state.Reader, a *volumes.Attachment) Attachment {
 	out := Attachment{VolumeID: string(a.VolumeID), ID: string(a.ID), Device: a.Device, Tag: a.Disk.Tag,
-		DeviceID:            uuid.NewSHA1(uuid.NameSpaceOID, []byte(a.ID)).String(),
+		DeviceID:            uuids.Derive(uuids.OID, string(a.ID)),
 		DeleteOnTermination: a.Disk.DeleteOnTermination, Root: a.Disk.BootIndex == 0, External: a.External}
 	// Cinder lets a user delete an attachment in use unless Compute shows its id.
 	if d := volumes.GetExternalDisk(rd, a.ID); d != nil {

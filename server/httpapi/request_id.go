@@ -6,17 +6,18 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
-func newRequestID() string { return "req-" + uuid.NewString() }
+func newRequestID() string { return "req-" + uuid.NewV4().String() }
 
 // globalID returns the request id that the client sent, if it has the form req-<uuid>. Anything
 // else is ignored, since it could forge log lines.
 func globalID(h http.Header) string {
 	id := h.Get("X-Openstack-Request-Id")
-	if rest, ok := strings.CutPrefix(id, "req-"); ok && len(rest) == 36 && uuid.Validate(rest) == nil {
+	if rest, ok := strings.CutPrefix(id, "req-"); ok && len(rest) == 36 && uuids.Valid(rest) {
 		return id
 	}
 	return ""

@@ -9,8 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -85,7 +84,7 @@ func (r *remote) get(ctx context.Context, path string, header ...string) (http.H
 
 // describe returns an active image after the region has authorized the caller's download of it.
 func (r *remote) describe(ctx context.Context, id string) (*images.Image, error) {
-	if uuid.Validate(id) != nil {
+	if !uuids.Valid(id) {
 		return nil, invalid("Remote image id does not look like a UUID: %.80s", id)
 	}
 	_, body, err := r.get(ctx, "/"+url.PathEscape(id))
@@ -113,7 +112,7 @@ func (r *remote) describe(ctx context.Context, id string) (*images.Image, error)
 
 // find is describe for an id, or for the name of exactly one active image in the caller's list.
 func (r *remote) find(ctx context.Context, name string) (*images.Image, error) {
-	if uuid.Validate(name) == nil {
+	if uuids.Valid(name) {
 		return r.describe(ctx, name)
 	}
 	_, body, err := r.get(ctx, "?"+url.Values{"name": {"eq:" + name}, "status": {"active"}, "limit": {"2"}}.Encode())

@@ -14,9 +14,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -168,5 +168,5 @@ var namespace = uuid.MustParse("5d3f9a3e-0a5c-5d0e-9c43-6b7a52f0a6c1")
 // messageID derives the id from the cluster, the entity, the log index that wrote the entity, and
 // the position among the writes of the entity at that index. Receivers use it to drop duplicates.
 func messageID(cluster, entity string, index uint64, position int, event string) string {
-	return uuid.NewSHA1(namespace, fmt.Appendf(nil, "%s/%s/%d/%d/%s", cluster, entity, index, position, event)).String()
+	return uuids.Derive(namespace, fmt.Sprintf("%s/%s/%d/%d/%s", cluster, entity, index, position, event))
 }

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/google/uuid"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 // Format is the form in which a sink gets notifications.
@@ -57,7 +57,7 @@ func (n *Notification) in(f Format) *Notification {
 		return nil
 	}
 	// A consumer of both formats must not take one for a duplicate of the other.
-	out.MessageID = uuid.NewSHA1(namespace, []byte(n.MessageID)).String()
+	out.MessageID = uuids.Derive(namespace, n.MessageID)
 	out.PublisherID = strings.Replace(strings.TrimPrefix(n.PublisherID, "nova-"), ":", ".", 1)
 	if data := dataOf(n.Payload); n.EventType == volumeUsageEvent {
 		out.Payload = maps.Clone(data)

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -43,7 +42,7 @@ var kinds = map[int]structs.Kind{
 // writeError answers in the form of the native API. Other errors than refusals are only logged,
 // because they can name hosts.
 func (h *Handler) writeError(w http.ResponseWriter, err error) {
-	id := "req-" + uuid.NewString()
+	id := "req-" + uuid.NewV4().String()
 	e, ok := errors.AsType[*refusal](err)
 	if !ok {
 		h.o.Logger.Warn("request failed", "request_id", id, "error", err)

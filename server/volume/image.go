@@ -6,8 +6,7 @@ import (
 	"iter"
 	"path"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/image/signature"
@@ -29,7 +28,7 @@ type Images interface {
 // useImage returns the image with an id, a URL that ends in the id, or a unique name.
 func (s *Service) useImage(ctx context.Context, caller policy.Caller, ref string) (*images.Image, error) {
 	id := path.Base(ref)
-	if uuid.Validate(id) != nil {
+	if !uuids.Valid(id) {
 		var err error
 		if id, err = s.imageNamed(ctx, caller, ref); err != nil {
 			return nil, err

@@ -3,8 +3,8 @@ package volume
 import (
 	"context"
 	"slices"
+	"uuid"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"

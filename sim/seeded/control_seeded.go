@@ -8,8 +8,6 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"time"
-
-	"github.com/google/uuid"
 )
 
 // Enabled reports whether this program has the seeded runtime.
@@ -20,7 +18,6 @@ func Start(seed uint64) {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
 	cryptorand.Reader = rand.NewChaCha8(key)
-	uuid.SetRand(cryptorand.Reader)
 	runtime.SimStart(seed)
 }
 

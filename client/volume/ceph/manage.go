@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -71,7 +71,7 @@ func (p *pool) Unmanaged(ctx context.Context, only string) ([]volumes.Manageable
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(inspections)
 	for i, name := range names {
-		if uuid.Validate(name) == nil && only == "" { // inspecting all volumes would take too long
+		if uuids.Valid(name) && only == "" { // inspecting all volumes would take too long
 			found[i] = volumes.Manageable{Name: name, Unsafe: "not inspected, because it is named as a volume"}
 			continue
 		}

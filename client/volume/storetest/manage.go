@@ -3,8 +3,8 @@ package storetest
 import (
 	"context"
 	"slices"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
@@ -55,7 +55,7 @@ func (s *suite) handOver(old *Volume, call func(*Volume, Method)) *Volume {
 }
 
 func (s *suite) manage() {
-	v, id := s.create(volume.Source{Image: s.imageFile(1)}), structs.SnapshotID(uuid.NewString())
+	v, id := s.create(volume.Source{Image: s.imageFile(1)}), structs.SnapshotID(uuid.NewV4().String())
 	v.Update(func(l *volumes.Layout) { l.Generation += 10 }) // which the next volume must not inherit
 	v.Must("", Snapshot(id))
 	found, err := s.cluster.Store(s.Copies[0]).(volume.Manager).Snapshots(s.Context(), v.Layout())

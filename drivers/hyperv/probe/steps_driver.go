@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv"
@@ -96,11 +96,11 @@ func (p *prober) guestSpec(generation int) *driver.InstanceSpec {
 		VirtualSize: imageSize}
 	p.check(os.WriteFile(image.Path, bytes.Repeat([]byte{1}, imageSize), 0o600))
 	return &driver.InstanceSpec{
-		InstanceRef: driver.InstanceRef{InstanceID: guestID, OperationID: uuid.NewString(), Generation: 1},
+		InstanceRef: driver.InstanceRef{InstanceID: guestID, OperationID: uuid.NewV4().String(), Generation: 1},
 		Name:        "driver check", MachineType: fmt.Sprint("hyperv-gen", generation), PowerOn: true,
 		VCPUs: 1, MemoryMiB: 256, RootGiB: 1, SwapMiB: 8,
 		Image: image, ConfigDrivePath: filepath.Join(p.dir, "config-drive"),
-		Interfaces: []driver.Interface{{ID: uuid.NewString(), MAC: "fa:16:3e:00:00:01",
+		Interfaces: []driver.Interface{{ID: uuid.NewV4().String(), MAC: "fa:16:3e:00:00:01",
 			SwitchPort: &driver.SwitchPortInterface{Switch: switchName, VLAN: 7, Filter: defaultGroup()}}},
 	}
 }

@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 )
@@ -26,7 +25,8 @@ var systemSteps = []step{
 	{"define generation 2", done, func(p *prober) string { return p.define(2, newName(), nil) }},
 	{"define with SMBIOS data, without automatic checkpoints", done, func(p *prober) string {
 		return p.define(2, newName(), wmi.Values{
-			"BIOSGUID": "{" + uuid.NewString() + "}", "ChassisAssetTag": "probe", "AutomaticSnapshotsEnabled": false,
+			"BIOSGUID": "{" + uuid.NewV4().String() + "}", "ChassisAssetTag": "probe",
+			"AutomaticSnapshotsEnabled": false,
 		})
 	}},
 	{"define two VMs of one name", done, func(p *prober) string {

@@ -6,8 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 )
@@ -68,7 +67,7 @@ func memoryOf(mib uint64) wmi.Values {
 }
 
 func identifier() wmi.Values {
-	return wmi.Values{"VirtualSystemIdentifiers": []string{"{" + uuid.NewString() + "}"}}
+	return wmi.Values{"VirtualSystemIdentifiers": []string{"{" + uuid.NewV4().String() + "}"}}
 }
 
 func slot(controller wmi.Path, n int) wmi.Values {
@@ -95,7 +94,7 @@ func (p *prober) define(generation int, name string, values wmi.Values) string {
 	})
 }
 
-func newName() string { return Prefix + uuid.NewString() }
+func newName() string { return Prefix + uuid.NewV4().String() }
 
 // newVM defines a VM without disks and adapters.
 func (p *prober) newVM(generation int) *vm {

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
 )
@@ -214,6 +213,6 @@ func search[T any](list []*T, match func(*T) bool) *T {
 	return nil
 }
 
-func newGUID() string { return strings.ToUpper(uuid.NewString()) }
+func newGUID() string { return strings.ToUpper(uuid.NewV4().String()) }
 
 func datetime(t time.Time) string { return t.UTC().Format(wmi.TimeLayout) + "+000" }

@@ -5,9 +5,9 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -27,7 +27,7 @@ var (
 // MediatedPrefix returns the beginning of the uuid of each mediated device of an instance. The last
 // four digits count the devices.
 func MediatedPrefix(instanceID string) string {
-	id := uuid.NewSHA1(uuid.NameSpaceURL, []byte("urn:kilonova:mdev:"+instanceID)).String()
+	id := uuids.Derive(uuids.URL, "urn:kilonova:mdev:"+instanceID)
 	return id[:len(id)-4]
 }
 

@@ -3,9 +3,9 @@ package domain
 import (
 	"encoding/base64"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -37,7 +37,7 @@ func SecretPrefix(instanceID, volumeID string) string {
 
 // secretUUID is the same on every host, so that a domain finds its secrets after a migration.
 func secretUUID(instanceID, volumeID, kind string) string {
-	return uuid.NewSHA1(uuid.NameSpaceURL, []byte(SecretPrefix(instanceID, volumeID)+kind)).String()
+	return uuids.Derive(uuids.URL, SecretPrefix(instanceID, volumeID)+kind)
 }
 
 // SecretUUIDs returns the UUIDs of all secrets that the domain of an instance can name.

@@ -10,10 +10,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/unit"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 )
 
 // route identifies a controller.
@@ -65,7 +64,7 @@ func (i *Initiator) connect(ctx context.Context, r route, own Name) error {
 	}
 	hostID := own.ID
 	if r.HostNQN != own.NQN { // the kernel refuses two names with one id
-		hostID = uuid.NewSHA1(uuid.NameSpaceURL, []byte(own.ID+r.HostNQN)).String()
+		hostID = uuids.Derive(uuids.URL, own.ID+r.HostNQN)
 	}
 	// A portal that drops packets must leave time for the others.
 	limited, cancel := context.WithTimeout(ctx, i.Wait)

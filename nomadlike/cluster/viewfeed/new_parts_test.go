@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -54,9 +54,9 @@ func TestRouterInterfaceWaitsForTheBudget(t *testing.T) {
 		r := m.Store.Snapshot()
 		owner := networks.Resource{ProjectID: networks.GetNetwork(r, big.ID).ProjectID}
 		small := *big
-		small.ID = structs.NetworkID(uuid.NewString())
+		small.ID = structs.NetworkID(uuid.NewV4().String())
 		pool := networks.AddressRange{First: netip.MustParseAddr("10.1.0.2"), Last: netip.MustParseAddr("10.1.0.99")}
-		subnet := networks.Subnet{Resource: owner, ID: structs.SubnetID(uuid.NewString()), NetworkID: small.ID,
+		subnet := networks.Subnet{Resource: owner, ID: structs.SubnetID(uuid.NewV4().String()), NetworkID: small.ID,
 			CIDR: netip.MustParsePrefix("10.1.0.0/24"), Gateway: pool.First.Prev(),
 			Pools: []networks.AddressRange{pool}}
 		require.NoError(t, errors.Join(
@@ -79,7 +79,7 @@ func TestRouterInterfaceWaitsForTheBudget(t *testing.T) {
 func addRule(t *testing.T, m *fsmtest.Machine, n *networkstest.LargeNetwork, remote structs.SecurityGroupID) {
 	owner := networks.Resource{ProjectID: networks.GetNetwork(m.Store.Snapshot(), n.ID).ProjectID}
 	require.NoError(t, fsmtest.Propose(m, networks.SecurityGroupRuleCreate, &networks.SecurityGroupRuleCreateRequest{
-		Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewString()),
+		Rules: []networks.SecurityGroupRule{{Resource: owner, ID: structs.SecurityGroupRuleID(uuid.NewV4().String()),
 			GroupID: n.Group, IPVersion: 4, RemoteGroupID: remote}}}))
 }
 

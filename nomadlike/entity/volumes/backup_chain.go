@@ -3,8 +3,7 @@ package volumes
 import (
 	"slices"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -24,7 +23,7 @@ const indexOf = "index_of_backup"
 
 // indexID returns the image that has the index of a backup.
 func indexID(id structs.BackupID) structs.ImageID {
-	return structs.ImageID(uuid.NewSHA1(uuid.NameSpaceOID, []byte(id+"/index")).String())
+	return structs.ImageID(uuids.Derive(uuids.OID, string(id)+"/index"))
 }
 
 // BackupWork is what a host needs for the index and the increment of a backup.

@@ -3,8 +3,7 @@ package volumes
 import (
 	"slices"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -12,7 +11,7 @@ import (
 // derivedID returns the id of a part of a record. The proposer cannot choose it, because it does not
 // know which volumes a group has when the command is applied.
 func derivedID[ID ~string](whole string, part ID) string {
-	return uuid.NewSHA1(uuid.NameSpaceOID, []byte(whole+"/"+string(part))).String()
+	return uuids.Derive(uuids.OID, whole+"/"+string(part))
 }
 
 // cloneSnapshotID returns the id of the group snapshot that exists while g is cloned from its source.

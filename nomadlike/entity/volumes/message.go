@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -59,8 +58,8 @@ func ProjectMessages(r state.Reader, p structs.ProjectID) iter.Seq[*Message] {
 
 // addMessage records the failure of a job, and removes the project's oldest messages.
 func addMessage(tx *state.Txn, v *Volume, j *Job, kind structs.Kind, cause, detail string, now structs.Time) {
-	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%d/%s", v.ID, j.Number, j.RequestID))
-	m := &Message{ID: id.String(), ProjectID: v.ProjectID, VolumeID: v.ID, Action: j.Kind, Kind: kind, Cause: cause,
+	id := uuids.Derive(uuids.OID, fmt.Sprintf("%s/%d/%s", v.ID, j.Number, j.RequestID))
+	m := &Message{ID: id, ProjectID: v.ProjectID, VolumeID: v.ID, Action: j.Kind, Kind: kind, Cause: cause,
 		Detail: strings.ToValidUTF8(detail[:min(len(detail), maxDetail)], ""), RequestID: j.RequestID,
 		CreatedAt: now}
 	switch j.Kind {

@@ -1,8 +1,7 @@
 package commands
 
 import (
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -59,8 +58,8 @@ func evacuateConfirmed(tx *state.Txn, confirmation *instances.Operation, now str
 	if !confirmation.Args.ThenEvacuate || confirmation.Status != instances.OpSucceeded {
 		return
 	}
-	id := uuid.NewSHA1(uuid.NameSpaceOID, []byte(confirmation.ID+"/evacuate"))
-	op := instances.Operation{ID: structs.OperationID(id.String()), InstanceID: confirmation.InstanceID,
+	id := uuids.Derive(uuids.OID, string(confirmation.ID)+"/evacuate")
+	op := instances.Operation{ID: structs.OperationID(id), InstanceID: confirmation.InstanceID,
 		ProjectID: confirmation.ProjectID, UserID: confirmation.UserID, RequestID: confirmation.RequestID,
 		Kind: instances.OpEvacuate, Args: confirmation.Args}
 	op.Args.ThenEvacuate = false

@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -190,7 +189,7 @@ func recordSelfStop(tx *state.Txn, ins *instances.Instance, now structs.Time) {
 // ownOperation returns an operation that no user has asked for. name makes its id unique in the entry.
 func ownOperation(tx *state.Txn, ins *instances.Instance, kind instances.OperationKind,
 	name string) instances.Operation {
-	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d", ins.ID, name, tx.Index())).String()
+	id := uuids.Derive(uuids.OID, fmt.Sprintf("%s/%s/%d", ins.ID, name, tx.Index()))
 	return instances.Operation{ID: structs.OperationID(id), InstanceID: ins.ID, ProjectID: ins.ProjectID,
 		RequestID: "req-" + id, Kind: kind}
 }

@@ -1,8 +1,7 @@
 package commands
 
 import (
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -113,7 +112,7 @@ func protectionAgainst(tx *state.Txn, ins *instances.Instance,
 // resize, or the deletion after a failed build. If that is refused, the instance stays for its user to see.
 func followLifecycle(tx *state.Txn, op *instances.Operation, now structs.Time) {
 	next := func(kind instances.OperationKind) *instances.OperationCreateRequest {
-		id := uuid.NewSHA1(uuid.NameSpaceOID, []byte(string(op.ID)+"/"+string(kind))).String()
+		id := uuids.Derive(uuids.OID, string(op.ID)+"/"+string(kind))
 		return &instances.OperationCreateRequest{Admin: true, Now: now, Operation: instances.Operation{Kind: kind,
 			ID: structs.OperationID(id), InstanceID: op.InstanceID, ProjectID: op.ProjectID, UserID: op.UserID,
 			RequestID: op.RequestID}}

@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -501,8 +500,7 @@ func ended(tx *state.Txn, op *instances.Operation) {
 // derivedEvaluation names the evaluation of a further placement. It derives from the operation,
 // because the state machine may not make up an id.
 func derivedEvaluation(op *instances.Operation) structs.EvaluationID {
-	return structs.EvaluationID(uuid.NewSHA1(uuid.NameSpaceOID,
-		fmt.Appendf(nil, "%s/%d", op.ID, len(op.AvoidHosts))).String())
+	return structs.EvaluationID(uuids.Derive(uuids.OID, fmt.Sprintf("%s/%d", op.ID, len(op.AvoidHosts))))
 }
 
 func succeeded(tx *state.Txn, ins *instances.Instance, op *instances.Operation, o instances.Outcome, now structs.Time) {
@@ -553,7 +551,7 @@ func follow(tx *state.Txn, ins *instances.Instance, first *instances.Operation, 
 	if k == "" {
 		return
 	}
-	id := structs.OperationID(uuid.NewSHA1(uuid.NameSpaceOID, []byte(first.ID+"/offload")).String())
+	id := structs.OperationID(uuids.Derive(uuids.OID, string(first.ID)+"/offload"))
 	next := instances.Operation{ID: id, InstanceID: ins.ID, ProjectID: first.ProjectID, UserID: first.UserID,
 		RequestID: first.RequestID, Kind: k}
 	next.Args.PriorVM = ins.VM

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/google/uuid"
-
 	"github.com/kilonova-cloud/kilonova/internal/oldfault"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -116,8 +115,8 @@ func keepOrphansOfMoves(tx *state.Txn, ins *instances.Instance, cause instances.
 // keepGuest records the guest of an instance on a host as a kept orphan. The host stops it at the generation.
 func keepGuest(tx *state.Txn, ins *instances.Instance, host structs.HostID, generation uint64, cause instances.Cause,
 	now structs.Time) {
-	id := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d", ins.ID, host, tx.Index()))
-	kept := &instances.Kept{ID: id.String(), ProjectID: ins.ProjectID, Name: ins.Name, Cause: cause, At: now,
+	id := uuids.Derive(uuids.OID, fmt.Sprintf("%s/%s/%d", ins.ID, host, tx.Index()))
+	kept := &instances.Kept{ID: id, ProjectID: ins.ProjectID, Name: ins.Name, Cause: cause, At: now,
 		Generation: ins.Generation, Flavor: ins.Flavor, Ephemerals: ins.EphemeralDisks(), ImageProps: ins.ImageProps,
 		ImageSHA512: ins.ImageSHA512, Encrypted: ins.Encrypted()}
 	if slot := jobs.SlotOf(tx, ins.ID); slot != nil {

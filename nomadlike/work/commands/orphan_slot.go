@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -89,8 +88,8 @@ func connectSlot(tx *state.Txn, slot *jobs.Slot, ins *instances.Instance, origin
 		id := slot.Volume(v.Name)
 		has := origin.Slot == nil || slices.Contains(origin.Volumes, id) // older hosts keep neither
 		if has && slot.OwnVolume(tx, id) != nil {
-			attachment := uuid.NewSHA1(uuid.NameSpaceOID, []byte(string(ins.ID)+string(id)))
-			disks = append(disks, volumes.DiskSpec{AttachmentID: structs.AttachmentID(attachment.String()),
+			attachment := uuids.Derive(uuids.OID, string(ins.ID)+string(id))
+			disks = append(disks, volumes.DiskSpec{AttachmentID: structs.AttachmentID(attachment),
 				VolumeID: id, Disk: volumes.Disk{Tag: v.Name, BootIndex: -1}})
 		}
 	}

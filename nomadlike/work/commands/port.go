@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
@@ -56,7 +55,7 @@ func detachDeletedPort(tx *state.Txn, id structs.InstanceID, now structs.Time) {
 	if ins == nil || ins.Occupied(tx) || ins.VM == instances.VMPaused || checkReady(tx, ins, t) != nil {
 		return
 	}
-	derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%d/%d", ports[i].ID, ins.ModifyIndex, now)).String()
+	derived := uuids.Derive(uuids.OID, fmt.Sprintf("%s/%d/%d", ports[i].ID, ins.ModifyIndex, now))
 	op := instances.Operation{ID: structs.OperationID(derived), InstanceID: id, ProjectID: ins.ProjectID,
 		UserID: ports[i].DeletedBy, RequestID: "req-" + derived, Kind: t.Kind,
 		Args: instances.OperationArgs{PriorVM: ins.VM, PortID: ports[i].ID}}

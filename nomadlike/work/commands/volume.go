@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -243,7 +242,7 @@ func beginDiskChange(tx *state.Txn, ins *instances.Instance, a *volumes.Attachme
 		}
 		return
 	}
-	derived := uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "%s/%s/%d/%d", a.ID, k, a.ModifyIndex, now)).String()
+	derived := uuids.Derive(uuids.OID, fmt.Sprintf("%s/%s/%d/%d", a.ID, k, a.ModifyIndex, now))
 	op := instances.Operation{ID: structs.OperationID(derived), InstanceID: ins.ID, ProjectID: ins.ProjectID,
 		UserID: ins.UserID, RequestID: "req-" + derived, Kind: k,
 		Args: instances.OperationArgs{PriorVM: ins.VM, VolumeID: a.VolumeID}}

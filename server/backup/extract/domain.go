@@ -7,11 +7,11 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/internal/termtext"
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/server/backup/target"
 )
 
@@ -51,7 +51,7 @@ func newDomain(m *target.Manifest, dir string) *libvirtxml.Domain {
 				Model: libvirtxml.DomainVideoModel{Type: cmp.Or(property(m, "hw_video_model"), "virtio")}}},
 		},
 	}
-	if id, err := uuid.Parse(i.ID); err == nil {
+	if id, err := uuids.Parse(i.ID); err == nil {
 		d.UUID = id.String()
 	}
 	if property(m, "os_type") == "windows" {

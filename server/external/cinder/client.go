@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/gophercloud/gophercloud/v2"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
@@ -126,7 +126,7 @@ func refusal(r *serviceuser.Refusal) error {
 
 // one sends a request about one object, which has the key in request and response. body may be nil.
 func one[T any](ctx context.Context, a *API, method, key, id string, body object) (*T, error) {
-	if id != "" && uuid.Validate(id) != nil { // it may be another path, such as "detail"
+	if id != "" && !uuids.Valid(id) { // it may be another path, such as "detail"
 		return nil, volumes.NotFound(strings.ToUpper(key[:1])+key[1:], id)
 	}
 	var in any

@@ -10,8 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
@@ -79,7 +78,7 @@ func (in *nvmeInfo) tcpPortals() (portals []string, err error) {
 // identify sets the most lasting identifier of the namespace. Only that counts, as in os-brick: drivers
 // of Cinder send others that the namespace does not have. Without any, os-brick guesses.
 func (in *nvmeInfo) identify(out *volumes.NVMeInfo) error {
-	id, err := uuid.Parse(cmp.Or(in.UUID, in.NGUID))
+	id, err := uuids.Parse(cmp.Or(in.UUID, in.NGUID))
 	number, numberErr := strconv.ParseUint(text(in.NSID), 10, 32)
 	switch {
 	case err == nil && in.UUID != "":

@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -23,7 +22,7 @@ const maxCertificate = 16 << 10
 // certificate's common name.
 func Store(ctx context.Context, core nomadlike.Core, project structs.ProjectID,
 	id, name, text string) (*images.Certificate, error) {
-	parsed, err := uuid.Parse(cmp.Or(id, nomadlike.NewUUID()))
+	parsed, err := uuids.Parse(cmp.Or(id, nomadlike.NewUUID()))
 	if err != nil {
 		return nil, invalid("invalid id %q (want a UUID)", id)
 	}

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/google/uuid"
-
+	"github.com/kilonova-cloud/kilonova/internal/uuids"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -192,7 +191,7 @@ func serviceID(v *volumes.Volume) any {
 	if v.Store == "" {
 		return nil
 	}
-	return uuid.NewSHA1(uuid.NameSpaceOID, []byte(v.Store)).String()
+	return uuids.Derive(uuids.OID, v.Store)
 }
 
 func (s service) summarizeVolumes(r *httpapi.Request) (any, error) {

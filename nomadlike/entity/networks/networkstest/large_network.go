@@ -3,8 +3,8 @@ package networkstest
 import (
 	"errors"
 	"net/netip"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -26,13 +26,14 @@ type LargeNetwork struct {
 
 // NewLargeNetwork creates a LargeNetwork.
 func NewLargeNetwork(t require.TestingT, to fsm.Proposer) *LargeNetwork {
-	project := structs.ProjectID(uuid.NewString())
-	n := &LargeNetwork{ID: structs.NetworkID(uuid.NewString()), Group: networks.DefaultGroupID(project), t: t, to: to,
+	project := structs.ProjectID(uuid.NewV4().String())
+	n := &LargeNetwork{ID: structs.NetworkID(uuid.NewV4().String()), Group: networks.DefaultGroupID(project),
+		t: t, to: to,
 		owner: networks.Resource{ProjectID: project}}
 	pool := networks.AddressRange{First: netip.MustParseAddr("10.0.0.2"), Last: netip.MustParseAddr("10.0.255.254")}
-	subnet := networks.Subnet{Resource: n.owner, ID: structs.SubnetID(uuid.NewString()), NetworkID: n.ID,
+	subnet := networks.Subnet{Resource: n.owner, ID: structs.SubnetID(uuid.NewV4().String()), NetworkID: n.ID,
 		CIDR: netip.MustParsePrefix("10.0.0.0/16"), Gateway: pool.First.Prev(), Pools: []networks.AddressRange{pool}}
-	router := networks.Router{Resource: n.owner, ID: structs.RouterID(uuid.NewString())}
+	router := networks.Router{Resource: n.owner, ID: structs.RouterID(uuid.NewV4().String())}
 	require.NoError(t, errors.Join(
 		fsmtest.Propose(to, networks.QuotaSet, &networks.QuotaSetRequest{ProjectID: project,
 			Limits: map[string]int64{networks.QuotaPort: -1}}),
@@ -50,8 +51,9 @@ func NewLargeNetwork(t require.TestingT, to fsm.Proposer) *LargeNetwork {
 func (n *LargeNetwork) AddPorts(host structs.HostID, count int) (ids []structs.PortID) {
 	var req networks.PortCreateRequest
 	for range count {
-		p := networks.Port{Resource: n.owner, ID: structs.PortID(uuid.NewString()), NetworkID: n.ID,
-			DeviceID: uuid.NewString(), DeviceOwner: networks.OwnerCompute, Binding: networks.Binding{HostID: host}}
+		p := networks.Port{Resource: n.owner, ID: structs.PortID(uuid.NewV4().String()), NetworkID: n.ID,
+			DeviceID: uuid.NewV4().String(), DeviceOwner: networks.OwnerCompute,
+			Binding: networks.Binding{HostID: host}}
 		req.Ports = append(req.Ports, networks.PortSpec{Port: p, AutoAddresses: true, DefaultGroup: true})
 		ids = append(ids, p.ID)
 	}

@@ -5,8 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 type attachment struct {
@@ -77,7 +76,7 @@ func (s *Server) attach(r *request) (int, any) {
 		return refuse(http.StatusBadRequest, "Invalid volume: Volume %s status must be available or downloading to "+
 			"reserve, but the current status is %s.", v.ID, v.Status)
 	}
-	a := &attachment{ID: uuid.NewString(), Instance: in.Instance, Volume: v.ID, Status: "reserved"}
+	a := &attachment{ID: uuid.NewV4().String(), Instance: in.Instance, Volume: v.ID, Status: "reserved"}
 	if s.attachments = append(s.attachments, a); in.Connector != nil {
 		s.connect(a, in.Connector)
 	}

@@ -12,8 +12,7 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
@@ -110,7 +109,7 @@ func (s *Server) Add(v Volume) string {
 }
 
 func (s *Server) add(v Volume) *Volume {
-	v.ID, v.Status, v.Size = uuid.NewString(), "available", max(v.Size, 1)
+	v.ID, v.Status, v.Size = uuid.NewV4().String(), "available", max(v.Size, 1)
 	s.volumes[v.ID] = &v
 	return &v
 }
@@ -253,7 +252,7 @@ func (s *Server) serveVolume(r *request) (int, any) {
 
 func (s *Server) serveSnapshot(r *request) (int, any) {
 	if v := s.visible(r, r.Snapshot.Volume); v != nil {
-		r.id = uuid.NewString()
+		r.id = uuid.NewV4().String()
 		s.snapshots[r.id] = &snapshot{ID: r.id, Project: v.Project, Volume: v.ID, Size: v.Size}
 	}
 	if found := s.snapshots[r.id]; found != nil && s.visible(r, found.Volume) != nil {

@@ -12,8 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
@@ -70,7 +69,7 @@ func (s *Server) AddNetwork(name, project string) string {
 func (s *Server) add(collection string, o Object) Object {
 	o = maps.Clone(o)
 	if o["id"] == nil {
-		o["id"] = uuid.NewString()
+		o["id"] = uuid.NewV4().String()
 	}
 	if o["tenant_id"] != nil {
 		o["project_id"] = o["tenant_id"]

@@ -198,14 +198,10 @@ func chooseZones(old map[string]uint16, bridges []string) map[string]uint16 {
 type transaction struct {
 	*nftables.Conn
 	bridge, inet *nftables.Table
-	sets         uint32 // added so far
 }
 
-// addSet adds an empty set. It chooses the id in the transaction, for which the library has a
-// counter that only one transaction at a time may use.
+// addSet adds an empty set.
 func (t *transaction) addSet(s *nftables.Set) {
-	t.sets++
-	s.ID = t.sets
 	_ = t.AddSet(s, nil) // only anonymous sets can fail
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/mdlayher/netlink"
@@ -16,11 +15,11 @@ import (
 	"github.com/kilonova-cloud/kilonova/client/network/nsthread"
 )
 
-// connect returns a connection for one transaction in a network namespace.
+// connect returns a connection for one transaction in a network namespace. It must have no deadline:
+// after one, the library repeats its failed read forever.
 func connect(ns netns.NsHandle) (*nftables.Conn, error) {
 	return nftables.New(nftables.WithNetNSFd(int(ns)), nftables.WithSockOptions(func(c *netlink.Conn) error {
-		return errors.Join(c.SetWriteBuffer(64<<20), c.SetReadBuffer(64<<20),
-			c.SetDeadline(time.Now().Add(time.Minute)))
+		return errors.Join(c.SetWriteBuffer(64<<20), c.SetReadBuffer(64<<20))
 	}))
 }
 

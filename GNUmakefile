@@ -1,13 +1,14 @@
-# What can be done with this checkout; `make help` lists it. Tools are pinned here, and in go.mod if
-# `make dev` needs them: `go run PACKAGE@VERSION` asks the module proxy each time.
+# What can be done with this checkout; `make help` lists it. Tools are pinned here, and in the
+# package.json files of website.
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 export PATH := $(PATH):/usr/local/go/bin
 # With the same flags, builds, linters and tests share their compiled packages, also between checkouts.
 export CGO_ENABLED := 0
-# The compiler and the linker are faster with fewer garbage collections.
-export GOFLAGS := $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath '-toolexec=env GOGC=400'
+# The compiler and the linker are faster with fewer garbage collections, and without data for debuggers.
+export GOFLAGS := $(shell PATH='$(PATH)' go env GOFLAGS 2>/dev/null) -trimpath '-toolexec=env GOGC=400' \
+	-gcflags=all=-dwarf=false
 
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # 2.49.2 needs an untagged version of github.com/anchore/ar, which not every module proxy serves.
@@ -76,8 +77,11 @@ redfish-medium: ## Build the medium that deploys bare metal, build/redfish-mediu
 
 .PHONY: dev
 dev: ## Install what is needed, build, and run a development agent (ARGS='-http-addr ...')
+	@echo "dev: step 1 of 3: installing missing packages"
 	scripts/deps/install dev
+	@echo "dev: step 2 of 3: building; the first build takes about 3 minutes on two cores, and prints nothing meanwhile"
 	$(MAKE) --no-print-directory build
+	@echo "dev: step 3 of 3: starting the agent; the first start also builds the image of a test guest"
 	scripts/dev $(ARGS)
 
 # These would make `make test` compile large libraries that the binary lacks. `make check` tests them.

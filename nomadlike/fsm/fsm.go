@@ -141,7 +141,8 @@ func propose(ctx context.Context, p Proposer, typ Type, req any) (result any, in
 	}
 	decoded := reflect.New(commands[typ].result)
 	if err := structs.Decode(encoded, decoded.Interface()); err != nil {
-		return nil, index, structs.Errorf(structs.KindInternal, "cannot decode the result of %s: %w", CommandName(typ), err)
+		name := CommandName(typ)
+		return nil, index, structs.Errorf(structs.KindInternal, "cannot decode the result of %s: %w", name, err)
 	}
 	return decoded.Elem().Interface(), index, nil
 }

@@ -33,7 +33,7 @@ func TestDumpOfAnEarlierProgram(t *testing.T) {
 	r := s.Snapshot()
 	require.Equal(t, want, slices.Collect(itemTable.All(r)))
 	require.Equal(t, []*item{want[0], want[2]}, slices.Collect(itemTable.Scan(r, "tag", "tag")))
-	require.Equal(t, 2, itemTable.Count(r, "group", b))
+	require.Equal(t, 2, Count(itemTable, r, "group", b))
 }
 
 // Older servers can read it, too.

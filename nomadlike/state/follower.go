@@ -13,7 +13,7 @@ import (
 // seen an empty table. It keeps the entities that it has seen in memory.
 type Follower[T any] struct{ seen rows }
 
-// follow implements Table.Changes.
+// follow implements Changes.
 func (t *table) follow(r Reader, seen *rows) iter.Seq2[any, any] {
 	old, now := *seen, rows{}
 	if c := t.in(r.view()); c != nil {

@@ -22,5 +22,5 @@ func Has(r Reader, table string, id ...string) bool {
 // From iterates over a table of entities of type T in the order of their ids, from the first id that
 // is not below id.
 func From[T any](r Reader, table, id string) iter.Seq[*T] {
-	return (&Table[T]{untyped: tables[table]}).ScanFrom(r, "id", id)
+	return ScanFrom(&Table[T]{untyped: tables[table]}, r, "id", id)
 }

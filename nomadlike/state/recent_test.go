@@ -52,9 +52,9 @@ func (m model) readOnce(t *testing.T, rng *rand.Rand, tx *Txn) {
 	case 0:
 		require.Equal(t, m["0"], itemTable.Get(tx, "0"))
 	case 1:
-		require.Len(t, m, itemTable.Len(tx))
+		require.Len(t, m, Len(itemTable, tx))
 	case 2:
-		require.Len(t, inGroup, itemTable.Count(tx, "group", "0"))
+		require.Len(t, inGroup, Count(itemTable, tx, "group", "0"))
 	case 3:
 		var seen []*item
 		for v := range itemTable.Scan(tx, "group", "0") {

@@ -34,7 +34,7 @@ func (t *table) row(v any) Row {
 // RowFollower is Follower for the rows of any tables. The zero value has seen an empty state.
 type RowFollower struct{ seen map[string]*rows }
 
-// Changes is Table.Changes for the named table. It watches the table.
+// Changes is Changes for the named table. It watches the table.
 func (f *RowFollower) Changes(r Reader, table string) iter.Seq[Row] {
 	if f.seen == nil {
 		f.seen = map[string]*rows{}

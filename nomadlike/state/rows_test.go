@@ -51,13 +51,13 @@ func (m model) where(match func(*item) bool) (all []*item) {
 
 func (m model) check(t *testing.T, r Reader, word, id string) {
 	require.Equal(t, m[id], itemTable.Get(r, id))
-	require.Len(t, m, itemTable.Len(r))
-	require.Equal(t, m.where(func(v *item) bool { return v.ID >= id }), slices.Collect(itemTable.ScanFrom(r, "id", id)))
+	require.Len(t, m, Len(itemTable, r))
+	require.Equal(t, m.where(func(v *item) bool { return v.ID >= id }), slices.Collect(ScanFrom(itemTable, r, "id", id)))
 	inGroup := m.where(func(v *item) bool { return v.Group == word && word != "" })
 	require.Equal(t, inGroup, slices.Collect(itemTable.Scan(r, "group", word)))
 	require.Equal(t, m.where(func(v *item) bool { return slices.Contains(inGroup, v) && v.ID >= id }),
-		slices.Collect(itemTable.ScanWithin(r, "group", []string{word}, itemTable.IDComponent(id))))
-	require.Len(t, inGroup, itemTable.Count(r, "group", word))
+		slices.Collect(ScanWithin(itemTable, r, "group", []string{word}, IDComponent(itemTable, id))))
+	require.Len(t, inGroup, Count(itemTable, r, "group", word))
 	require.Equal(t, m.where(func(v *item) bool { return slices.Contains(v.Tags, word) }),
 		slices.Collect(itemTable.Scan(r, "tag", word)))
 }
@@ -107,7 +107,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 			}
 			old.check(t, before, word(), id())
 			want.check(t, s.Snapshot(), word(), id())
-			for before, now := range itemTable.Changes(s.Snapshot(), &follower) {
+			for before, now := range Changes(itemTable, s.Snapshot(), &follower) {
 				changed := cmp.Or(now, before).ID
 				require.Equal(t, followed[changed], before)
 				require.True(t, index%20 == 0 || !reflect.DeepEqual(before, now), "packing is no change")
@@ -216,7 +216,7 @@ func TestReplaceKeepsALargeTablePacked(t *testing.T) {
 	require.Less(t, btree.Len(&itemTable.untyped.in(tx.view()).rows.decoded), n/2)
 	require.Less(t, len(tx.journal), 10)
 	tx.Commit()
-	require.Equal(t, n, itemTable.Count(s.Snapshot(), "group", "all"))
+	require.Equal(t, n, Count(itemTable, s.Snapshot(), "group", "all"))
 	for v := range itemTable.All(s.Snapshot()) {
 		require.Equal(t, structs.Meta{CreateIndex: 1, ModifyIndex: index}, v.Meta)
 	}

@@ -5,8 +5,9 @@ import (
 	"reflect"
 )
 
-// Table is one replicated table of entities of type T. Its methods only convert types: each line here
-// is compiled once for every table, and again in the packages that use it.
+// Table is one replicated table of entities of type T. This file only converts types, because each line here is
+// compiled once for every table. Only the common operations are methods: Go compiles a method even if nothing calls
+// it, and again in each package that uses the table.
 type Table[T any] struct {
 	untyped  *table
 	afterPut []func(*Txn, *T)
@@ -32,11 +33,11 @@ func (t *Table[T]) Packed() *Table[T] {
 	return t
 }
 
-// Version returns the version of the table. r must not be a Txn.
-func (t *Table[T]) Version(r Reader) Version { return r.view().version(t.untyped.number) }
+// VersionOf returns the version of a table. r must not be a Txn.
+func VersionOf[T any](t *Table[T], r Reader) Version { return r.view().version(t.untyped.number) }
 
 // Len returns the number of entities.
-func (t *Table[T]) Len(r Reader) int { return t.untyped.len(r) }
+func Len[T any](t *Table[T], r Reader) int { return t.untyped.len(r) }
 
 // Get returns the entity with the given id, or nil. rest has any further components of the id.
 // id is not part of rest, because variadic arguments from other packages escape to the heap.
@@ -59,13 +60,13 @@ func (t *Table[T]) Scan(r Reader, index string, prefix ...string) iter.Seq[*T] {
 }
 
 // ScanFrom iterates over an index from the first key that is not below from.
-func (t *Table[T]) ScanFrom(r Reader, index string, from ...string) iter.Seq[*T] {
-	return t.ScanWithin(r, index, nil, from...)
+func ScanFrom[T any](t *Table[T], r Reader, index string, from ...string) iter.Seq[*T] {
+	return ScanWithin(t, r, index, nil, from...)
 }
 
 // ScanWithin is Scan that begins at the first key whose components after the prefix are not below from.
 // The id of an entity counts as the last component of its key; see IDComponent.
-func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...string) iter.Seq[*T] {
+func ScanWithin[T any](t *Table[T], r Reader, index string, prefix []string, from ...string) iter.Seq[*T] {
 	keys := t.untyped.within(prefix, from)
 	return func(yield func(*T) bool) {
 		t.untyped.scan(r.view(), index, keys, func(v any) bool { return yield(v.(*T)) })
@@ -73,11 +74,11 @@ func (t *Table[T]) ScanWithin(r Reader, index string, prefix []string, from ...s
 }
 
 // IDComponent returns an id as the component that follows all those of a key, for ScanFrom and ScanWithin.
-func (t *Table[T]) IDComponent(id string) string { return t.untyped.stored([]string{id}) }
+func IDComponent[T any](t *Table[T], id string) string { return t.untyped.stored([]string{id}) }
 
 // Distinct iterates over the first entity of each key in an index, without reading the others.
 // The index must give each entity at most one key, and that key must have a component.
-func (t *Table[T]) Distinct(r Reader, index string) iter.Seq[*T] {
+func Distinct[T any](t *Table[T], r Reader, index string) iter.Seq[*T] {
 	return func(yield func(*T) bool) { t.untyped.distinct(r, index, func(v any) bool { return yield(v.(*T)) }) }
 }
 
@@ -89,14 +90,14 @@ func (t *Table[T]) First(r Reader, index string, prefix ...string) *T {
 
 // Count returns the number of entities that Scan returns for a secondary index. It is about a hundred
 // times as fast, because it does not read them.
-func (t *Table[T]) Count(r Reader, index string, prefix ...string) int {
+func Count[T any](t *Table[T], r Reader, index string, prefix ...string) int {
 	return t.untyped.count(r, index, prefix)
 }
 
 // Changes iterates over the entities that differ from those that f has seen, in the order of their ids,
 // and yields the old and the new value. One of them may be nil. f has seen r as soon as Changes returns.
 // r may be older than the previous state, but must not be a Txn.
-func (t *Table[T]) Changes(r Reader, f *Follower[T]) iter.Seq2[*T, *T] {
+func Changes[T any](t *Table[T], r Reader, f *Follower[T]) iter.Seq2[*T, *T] {
 	changes := t.untyped.follow(r, &f.seen)
 	return func(yield func(*T, *T) bool) {
 		changes(func(old, now any) bool {
@@ -118,7 +119,7 @@ func (t *Table[T]) Put(tx *Txn, v *T) {
 
 // AfterPut has hook called with each entity that Put stores, in the same transaction, for records that
 // follow from the entity. It must be called during the initialization of a package.
-func (t *Table[T]) AfterPut(hook func(*Txn, *T)) { t.afterPut = append(t.afterPut, hook) }
+func AfterPut[T any](t *Table[T], hook func(*Txn, *T)) { t.afterPut = append(t.afterPut, hook) }
 
 // Delete removes the entity with the given id and returns it, or nil if there is none.
 func (t *Table[T]) Delete(tx *Txn, id ...string) *T {

@@ -9,6 +9,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -35,12 +36,12 @@ func TestBatchIsAppliedWholeOrNotAtAll(t *testing.T) {
 	require.NoError(t, key(t.Context(), "taken"))
 	require.True(t, structs.IsKind(b.Commit(t.Context(), m), structs.KindConflict))
 	require.Nil(t, instances.GetKeypair(m.Store.Snapshot(), "u", "first"))
-	require.Zero(t, tagTable.Len(m.Store.Snapshot()))
+	require.Zero(t, state.Len(tagTable, m.Store.Snapshot()))
 
 	require.NoError(t, begin("free").Commit(t.Context(), m))
 	require.NotEmpty(t, TagsOf(m.Store.Snapshot(), first, "p"))
 	_, err := instances.KeypairDelete.Propose(t.Context(), m,
 		&instances.KeypairDeleteRequest{UserID: "u", Name: "first"})
 	require.NoError(t, err)
-	require.Zero(t, tagTable.Len(m.Store.Snapshot()))
+	require.Zero(t, state.Len(tagTable, m.Store.Snapshot()))
 }

@@ -53,7 +53,7 @@ var TokenUse = fsm.RegisterOnce(502, "ec2-client-token", func(tx *state.Txn, t *
 			tokenTable.Delete(tx, old.id()...)
 		}
 	}
-	if tokenTable.Put(tx, t); tokenTable.Count(tx, "project", string(t.ProjectID)) > maxTokens {
+	if tokenTable.Put(tx, t); state.Count(tokenTable, tx, "project", string(t.ProjectID)) > maxTokens {
 		tokenTable.Delete(tx, tokenTable.First(tx, "project", string(t.ProjectID)).id()...)
 	}
 	return fsm.None{}, nil

@@ -103,7 +103,7 @@ func (v *VPC) useDHCPOptions(tx *state.Txn, id string, now structs.Time) error {
 // DHCPOptionsCreate stores a set of DHCP options.
 var DHCPOptionsCreate = fsm.RegisterOnce(523, "ec2-dhcp-options-create",
 	func(tx *state.Txn, o *DHCPOptions) (fsm.None, error) {
-		if dhcpTable.Count(tx, "project", string(o.ProjectID)) >= maxRecords {
+		if state.Count(dhcpTable, tx, "project", string(o.ProjectID)) >= maxRecords {
 			return fsm.None{}, structs.Errorf(structs.KindQuota, "A project can have %d sets of DHCP options.",
 				maxRecords)
 		}

@@ -89,7 +89,7 @@ func detachGateways(tx *state.Txn, vpc structs.RouterID) {
 func addGateway(tx *state.Txn, g *Gateway) error {
 	switch {
 	case g == nil || gatewayTable.Get(tx, g.ID) != nil:
-	case gatewayTable.Count(tx, "project", string(g.ProjectID)) >= maxRecords:
+	case state.Count(gatewayTable, tx, "project", string(g.ProjectID)) >= maxRecords:
 		return Refuse(structs.KindQuota, "InternetGatewayLimitExceeded", "A project can have %d internet gateways.",
 			maxRecords)
 	default:

@@ -126,7 +126,7 @@ func addVersion(tx *state.Txn, r *TemplateAddRequest) (fsm.None, error) {
 	case v.Number == 1 && TemplateByName(tx, t.ProjectID, t.Name) != nil:
 		return fsm.None{}, Refuse(structs.KindConflict, "InvalidLaunchTemplateName.AlreadyExistsException",
 			"Launch template name already in use.")
-	case templateVersionTable.Count(tx, "project", string(t.ProjectID)) >= MaxTemplateVersions:
+	case state.Count(templateVersionTable, tx, "project", string(t.ProjectID)) >= MaxTemplateVersions:
 		return fsm.None{}, Refuse(structs.KindQuota, "LaunchTemplateLimitExceeded",
 			"The launch templates of a project can have %d versions together.", MaxTemplateVersions)
 	}

@@ -283,7 +283,7 @@ var TableCreate = fsm.RegisterOnce(514, "ec2-route-table-create",
 		if err != nil {
 			return fsm.None{}, err
 		}
-		if tableTable.Count(tx, "vpc", string(v.ID)) >= maxRecords {
+		if state.Count(tableTable, tx, "vpc", string(v.ID)) >= maxRecords {
 			return fsm.None{}, Refuse(structs.KindQuota, "RouteTableLimitExceeded", "A VPC can have %d route tables.",
 				maxRecords)
 		}

@@ -141,7 +141,7 @@ func AggregatesOfHost(r state.Reader, id structs.HostID) iter.Seq[*Aggregate] {
 }
 
 // AggregatesVersion changes with every change of an aggregate.
-func AggregatesVersion(r state.Reader) state.Version { return aggregateTable.Version(r) }
+func AggregatesVersion(r state.Reader) state.Version { return state.VersionOf(aggregateTable, r) }
 
 // NewAggregate writes an aggregate that is new, and gives it its number.
 func NewAggregate(t *state.Txn, v *Aggregate) {

@@ -102,7 +102,7 @@ func EndedEvaluations(r state.Reader, status EvaluationStatus) iter.Seq[*Evaluat
 
 // CountEndedEvaluations returns the length of EndedEvaluations.
 func CountEndedEvaluations(r state.Reader, status EvaluationStatus) int {
-	return evaluationTable.Count(r, "ended", string(status))
+	return state.Count(evaluationTable, r, "ended", string(status))
 }
 
 // EvaluationsOfInstance iterates over an instance's evaluations.

@@ -111,7 +111,7 @@ func CheckHardwareKnown(r state.Reader, host structs.HostID) error {
 
 // HeldDevices returns the number of a host's PCI devices that claims hold as a whole.
 func HeldDevices(r state.Reader, host structs.HostID) int {
-	return claimTable.Count(r, "devices", string(host))
+	return state.Count(claimTable, r, "devices", string(host))
 }
 
 func addDeviceKeys(c *Claim, keys *state.Keys) {

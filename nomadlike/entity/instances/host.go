@@ -358,16 +358,16 @@ func ClaimsOfProject(r state.Reader, p structs.ProjectID) iter.Seq[*Claim] {
 
 // ChangedHosts returns the changes of hosts since f has seen them; see state.Table.Changes.
 func ChangedHosts(r state.Reader, f *state.Follower[Host]) iter.Seq2[*Host, *Host] {
-	return hostTable.Changes(r, f)
+	return state.Changes(hostTable, r, f)
 }
 
 // ChangedHostUsages is ChangedHosts for the usages of hosts.
 func ChangedHostUsages(r state.Reader, f *state.Follower[HostUsage]) iter.Seq2[*HostUsage, *HostUsage] {
-	return hostUsageTable.Changes(r, f)
+	return state.Changes(hostUsageTable, r, f)
 }
 
 // CountHosts returns the number of hosts.
-func CountHosts(r state.Reader) int { return hostTable.Len(r) }
+func CountHosts(r state.Reader) int { return state.Len(hostTable, r) }
 
 // hostEpochs is the series whose last number is the highest epoch of any host that was deleted.
 const hostEpochs = "host-epochs"

@@ -86,7 +86,7 @@ type HostPeer struct {
 
 // HostsAfter returns up to n hosts that follow a name, continuing with the first name after the last.
 func HostsAfter(r state.Reader, name string, n int) (hosts []*Host) {
-	for h := range hostTable.ScanFrom(r, "name", name) {
+	for h := range state.ScanFrom(hostTable, r, "name", name) {
 		if len(hosts) == n {
 			return hosts
 		}

@@ -446,7 +446,7 @@ func DeletedInstancesFrom(r state.Reader, p structs.ProjectID, t structs.Time) i
 
 func instancesFrom(r state.Reader, index string, p structs.ProjectID, t structs.Time) iter.Seq[*Instance] {
 	return func(yield func(*Instance) bool) {
-		for v := range instanceTable.ScanFrom(r, index, string(p), state.NewestFirst(t)) {
+		for v := range state.ScanFrom(instanceTable, r, index, string(p), state.NewestFirst(t)) {
 			if v.ProjectID != p || !yield(v) { // the next project's instances follow in the index
 				return
 			}
@@ -471,7 +471,7 @@ func InstancesOnHost(r state.Reader, h structs.HostID) iter.Seq[*Instance] {
 
 // ChangedInstances is ChangedHosts for instances.
 func ChangedInstances(r state.Reader, f *state.Follower[Instance]) iter.Seq2[*Instance, *Instance] {
-	return instanceTable.Changes(r, f)
+	return state.Changes(instanceTable, r, f)
 }
 
 var stateHooks []func(*state.Txn, *Instance)

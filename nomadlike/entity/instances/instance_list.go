@@ -29,21 +29,21 @@ func addStateKeys(v *Instance, keys *state.Keys) {
 // NewestInstances iterates over the instances of all projects that are not deleted and not newer than t,
 // newest first.
 func NewestInstances(r state.Reader, t structs.Time) iter.Seq[*Instance] {
-	return instanceTable.ScanFrom(r, "created", state.NewestFirst(t))
+	return state.ScanFrom(instanceTable, r, "created", state.NewestFirst(t))
 }
 
 // InstancesInState iterates over the instances in a state that are not newer than t, newest first. The
 // project "" is all. Of the active instances it has only those with a task, and it has no deleted ones.
 func InstancesInState(r state.Reader, vm VMState, p structs.ProjectID, t structs.Time) iter.Seq[*Instance] {
-	return instanceTable.ScanWithin(r, "state", []string{string(vm), string(p)}, state.NewestFirst(t))
+	return state.ScanWithin(instanceTable, r, "state", []string{string(vm), string(p)}, state.NewestFirst(t))
 }
 
 // CountByState returns the number of instances in each state that has any, without the deleted ones.
 func CountByState(r state.Reader) map[VMState]int {
 	counts := map[VMState]int{}
-	active := instanceTable.Len(r) - instanceTable.Count(r, "dead")
+	active := state.Len(instanceTable, r) - state.Count(instanceTable, r, "dead")
 	for _, vm := range LiveStates {
-		if n := instanceTable.Count(r, "state", string(vm), ""); n > 0 && vm != VMActive {
+		if n := state.Count(instanceTable, r, "state", string(vm), ""); n > 0 && vm != VMActive {
 			counts[vm], active = n, active-n
 		}
 	}
@@ -55,24 +55,24 @@ func CountByState(r state.Reader) map[VMState]int {
 
 // CountLiveInstances returns the number of a project's instances that are not deleted.
 func CountLiveInstances(r state.Reader, p structs.ProjectID) int {
-	return instanceTable.Count(r, "live", string(p))
+	return state.Count(instanceTable, r, "live", string(p))
 }
 
 // CountInstances returns the number of a project's instances, with the deleted ones.
 func CountInstances(r state.Reader, p structs.ProjectID) int {
-	return instanceTable.Count(r, "live", string(p)) + instanceTable.Count(r, "dead", string(p))
+	return state.Count(instanceTable, r, "live", string(p)) + state.Count(instanceTable, r, "dead", string(p))
 }
 
 // InstancesByID iterates over all instances from an id on, deleted ones too. It is the fastest way to
 // read many.
 func InstancesByID(r state.Reader, from structs.InstanceID) iter.Seq[*Instance] {
-	return instanceTable.ScanFrom(r, "id", string(from))
+	return state.ScanFrom(instanceTable, r, "id", string(from))
 }
 
 // AllInstancesFrom is AllInstances that begins at the place of an instance.
 func AllInstancesFrom(r state.Reader, i *Instance) iter.Seq[*Instance] {
-	return instanceTable.ScanFrom(r, "live", string(i.ProjectID), state.NewestFirst(i.CreatedAt),
-		instanceTable.IDComponent(string(i.ID)))
+	return state.ScanFrom(instanceTable, r, "live", string(i.ProjectID), state.NewestFirst(i.CreatedAt),
+		state.IDComponent(instanceTable, string(i.ID)))
 }
 
 // SortedByProject returns instances in the order of AllInstances.
@@ -94,12 +94,12 @@ func InstanceProjects(r state.Reader, from structs.ProjectID) iter.Seq[structs.P
 		for at := from; ; {
 			var next []structs.ProjectID
 			for _, index := range []string{"live", "dead"} {
-				for i := range instanceTable.ScanFrom(r, index, string(at)) {
+				for i := range state.ScanFrom(instanceTable, r, index, string(at)) {
 					next = append(next, i.ProjectID)
 					break
 				}
 			}
-			for u := range usageRecordTable.ScanFrom(r, "project", string(at)) {
+			for u := range state.ScanFrom(usageRecordTable, r, "project", string(at)) {
 				next = append(next, u.ProjectID)
 				break
 			}

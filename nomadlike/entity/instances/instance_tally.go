@@ -33,7 +33,7 @@ func (t *Tally[K]) Update(r state.Reader, keys func(*Instance) []K) map[K]bool {
 			}
 		}
 	}
-	for old, now := range instanceTable.Changes(r, &t.seen) {
+	for old, now := range state.Changes(instanceTable, r, &t.seen) {
 		add(old, -1)
 		add(now, 1)
 	}

@@ -482,12 +482,12 @@ func Operations(r state.Reader) iter.Seq[*Operation] { return operationTable.All
 
 // NewestOperations iterates over the operations that are not newer than t, newest first, then by id.
 func NewestOperations(r state.Reader, t structs.Time) iter.Seq[*Operation] {
-	return operationTable.ScanFrom(r, "created", state.NewestFirst(t))
+	return state.ScanFrom(operationTable, r, "created", state.NewestFirst(t))
 }
 
 // FailedOperations is NewestOperations with only those that have failed.
 func FailedOperations(r state.Reader, t structs.Time) iter.Seq[*Operation] {
-	return operationTable.ScanFrom(r, "failed", state.NewestFirst(t))
+	return state.ScanFrom(operationTable, r, "failed", state.NewestFirst(t))
 }
 
 // Actions iterates over all operations but the builds.
@@ -495,7 +495,7 @@ func Actions(r state.Reader) iter.Seq[*Operation] { return operationTable.Scan(r
 
 // CountProjectOperations returns about how many operations ProjectOperations returns.
 func CountProjectOperations(r state.Reader, p structs.ProjectID) int {
-	return operationTable.Count(r, "action", string(p)) + CountInstances(r, p)
+	return state.Count(operationTable, r, "action", string(p)) + CountInstances(r, p)
 }
 
 // ProjectOperations returns the operations that a project has requested, without an order.

@@ -258,7 +258,7 @@ func auditedOn(r state.Reader, host structs.HostID) iter.Seq[*Instance] {
 
 // firstOnHostFrom returns an instance of the first host from an id on that has any, or nil.
 func firstOnHostFrom(r state.Reader, host structs.HostID) *Instance {
-	for i := range instanceTable.ScanFrom(r, "host", string(host)) {
+	for i := range state.ScanFrom(instanceTable, r, "host", string(host)) {
 		return i
 	}
 	return nil

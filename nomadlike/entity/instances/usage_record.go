@@ -48,7 +48,8 @@ func UsageRecords(r state.Reader, p structs.ProjectID, from structs.InstanceID) 
 	if from == "" {
 		return usageRecordTable.Scan(r, "project", string(p))
 	}
-	return usageRecordTable.ScanWithin(r, "project", []string{string(p)}, usageRecordTable.IDComponent(string(from)))
+	first := state.IDComponent(usageRecordTable, string(from))
+	return state.ScanWithin(usageRecordTable, r, "project", []string{string(p)}, first)
 }
 
 // OldestUsageRecord returns the record that has ended first, or nil.

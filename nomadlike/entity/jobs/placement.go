@@ -99,7 +99,7 @@ func (s *Slot) Others(r state.Reader, site Site) int {
 	if site.Value == "" {
 		return 4 * MaxSlots
 	}
-	n := slotTable.Count(r, "site", string(s.ProjectID), s.Job, state.Ascending(int64(s.Run)), s.Group,
+	n := state.Count(slotTable, r, "site", string(s.ProjectID), s.Job, state.Ascending(int64(s.Run)), s.Group,
 		site.Attribute, site.Value)
 	if slices.Contains(s.Sites, site) {
 		n--

@@ -67,7 +67,7 @@ func addressKey(a netip.Addr) string {
 
 // rangeFrom returns the first free range of the subnet that ends at a or later, or nil.
 func rangeFrom(r state.Reader, s structs.SubnetID, a netip.Addr) *freeRange {
-	for f := range freeRangeTable.ScanFrom(r, "id", string(s), addressKey(a)) {
+	for f := range state.ScanFrom(freeRangeTable, r, "id", string(s), addressKey(a)) {
 		if f.SubnetID != s {
 			return nil
 		}

@@ -77,7 +77,7 @@ func (a *Agent) OnlySwitches() bool {
 
 // AnyOnlySwitches reports whether any agent has OnlySwitches.
 func AnyOnlySwitches(r state.Reader) bool {
-	for a := range agentTable.Distinct(r, "kind") {
+	for a := range state.Distinct(agentTable, r, "kind") {
 		if a.OnlySwitches() {
 			return true
 		}
@@ -129,7 +129,7 @@ func Agents(r state.Reader) iter.Seq[*Agent] { return agentTable.All(r) }
 // ZonesOf returns the availability zones of the hosts that can carry a network, sorted.
 func ZonesOf(r state.Reader, n *Network) []string {
 	zones := []string{}
-	for a := range agentTable.Distinct(r, "kind") {
+	for a := range state.Distinct(agentTable, r, "kind") {
 		if a.Zone != "" && a.Carries(n) {
 			zones = append(zones, a.Zone)
 		}
@@ -138,7 +138,7 @@ func ZonesOf(r state.Reader, n *Network) []string {
 }
 
 // AgentsVersion changes with every change of an agent.
-func AgentsVersion(r state.Reader) state.Version { return agentTable.Version(r) }
+func AgentsVersion(r state.Reader) state.Version { return state.VersionOf(agentTable, r) }
 
 // PutAgent stores a network agent.
 func PutAgent(tx *state.Txn, a *Agent) { agentTable.Put(tx, a) }

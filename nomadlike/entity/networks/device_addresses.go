@@ -49,9 +49,9 @@ type AddressFollower struct {
 
 // Begin makes a start at the state r, without reading it.
 func (a *AddressFollower) Begin(r state.Reader) {
-	portTable.Changes(r, &a.ports)
-	floatingIPTable.Changes(r, &a.floatingIPs)
-	externalTable.Changes(r, &a.external)
+	state.Changes(portTable, r, &a.ports)
+	state.Changes(floatingIPTable, r, &a.floatingIPs)
+	state.Changes(externalTable, r, &a.external)
 }
 
 // Advance calls Readdressed for the changes from the previous state to r.

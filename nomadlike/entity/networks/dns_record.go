@@ -48,8 +48,8 @@ func treeKey(name string) []string {
 func nameKey(name string) []string { return append(treeKey(name), ".") }
 
 func init() {
-	portTable.AfterPut(recordPort)
-	floatingIPTable.AfterPut(recordFloatingIP)
+	state.AfterPut(portTable, recordPort)
+	state.AfterPut(floatingIPTable, recordFloatingIP)
 	for _, table := range []string{"ports", "floating_ips"} {
 		state.AfterDelete(table, func(tx *state.Txn, id []string) { setRecord(tx, &DNSRecord{SourceID: id[0]}) })
 	}
@@ -97,7 +97,7 @@ func recordPort(tx *state.Txn, p *Port) {
 		}
 	}
 	setRecord(tx, v)
-	if v.Name != "" || dnsRecordTable.Len(tx) > 0 {
+	if v.Name != "" || state.Len(dnsRecordTable, tx) > 0 {
 		for _, f := range slices.Collect(PortFloatingIPs(tx, p.ID)) {
 			recordFloatingIP(tx, f)
 		}

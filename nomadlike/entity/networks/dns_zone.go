@@ -97,7 +97,7 @@ var DNSZoneSet = fsm.RegisterOnce(660, "dns-zone-set", func(tx *state.Txn, r *DN
 		return fsm.None{}, structs.Errorf(structs.KindNotFound, "zone %s does not exist", z.Name)
 	case r.Delete:
 		dnsZoneTable.Delete(tx, z.Name)
-	case !exists && dnsZoneTable.Len(tx) >= maxDNSZones:
+	case !exists && state.Len(dnsZoneTable, tx) >= maxDNSZones:
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "there are %d zones: delete one first", maxDNSZones)
 	default:
 		dnsZoneTable.Put(tx, z)

@@ -99,7 +99,7 @@ func GetExternalDevice(r state.Reader, id string) *ExternalDevice { return exter
 
 // ExternalDevicesFrom iterates over the devices by id, from an id on.
 func ExternalDevicesFrom(r state.Reader, id string) iter.Seq[*ExternalDevice] {
-	return externalTable.ScanFrom(r, "id", id)
+	return state.ScanFrom(externalTable, r, "id", id)
 }
 
 // UnsettledExternalDevices iterates over the devices that are reserved or released.

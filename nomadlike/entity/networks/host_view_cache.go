@@ -88,21 +88,21 @@ func (c *ViewCache) Advance(r state.Reader) {
 
 // begin makes an unused cache start at the state r, without reading it.
 func (c *ViewCache) begin(r state.Reader) {
-	portTable.Changes(r, &c.seen.ports)
-	networkTable.Changes(r, &c.seen.networks)
-	subnetTable.Changes(r, &c.seen.subnets)
-	groupTable.Changes(r, &c.seen.groups)
-	ruleTable.Changes(r, &c.seen.rules)
-	routerTable.Changes(r, &c.seen.routers)
-	floatingIPTable.Changes(r, &c.seen.floatingIPs)
-	agentTable.Changes(r, &c.seen.agents)
-	providerRuleTable.Changes(r, &c.seen.drops)
-	qosPolicyTable.Changes(r, &c.seen.qos)
-	balancerTable.Changes(r, &c.seen.balancers)
+	state.Changes(portTable, r, &c.seen.ports)
+	state.Changes(networkTable, r, &c.seen.networks)
+	state.Changes(subnetTable, r, &c.seen.subnets)
+	state.Changes(groupTable, r, &c.seen.groups)
+	state.Changes(ruleTable, r, &c.seen.rules)
+	state.Changes(routerTable, r, &c.seen.routers)
+	state.Changes(floatingIPTable, r, &c.seen.floatingIPs)
+	state.Changes(agentTable, r, &c.seen.agents)
+	state.Changes(providerRuleTable, r, &c.seen.drops)
+	state.Changes(qosPolicyTable, r, &c.seen.qos)
+	state.Changes(balancerTable, r, &c.seen.balancers)
 }
 
 func follow[T any](r state.Reader, t *state.Table[T], f *state.Follower[T], changed func(old, now *T)) {
-	for old, now := range t.Changes(r, f) {
+	for old, now := range state.Changes(t, r, f) {
 		changed(old, now)
 	}
 }

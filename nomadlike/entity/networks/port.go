@@ -250,9 +250,9 @@ func ProjectPorts(r state.Reader, p structs.ProjectID) iter.Seq[*Port] {
 // PortsFrom iterates over the ports of a project from an id on. The project "" is all.
 func PortsFrom(r state.Reader, p structs.ProjectID, id structs.PortID) iter.Seq[*Port] {
 	if p == "" {
-		return portTable.ScanFrom(r, "id", string(id))
+		return state.ScanFrom(portTable, r, "id", string(id))
 	}
-	return portTable.ScanWithin(r, "project", []string{string(p)}, portTable.IDComponent(string(id)))
+	return state.ScanWithin(portTable, r, "project", []string{string(p)}, state.IDComponent(portTable, string(id)))
 }
 
 // NetworkPorts iterates over the ports of a network by MAC address.

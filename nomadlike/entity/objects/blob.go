@@ -115,14 +115,14 @@ func GetBlob(r state.Reader, id BlobID) *Blob { return blobTable.Get(r, string(i
 func Blobs(r state.Reader) iter.Seq[*Blob] { return blobTable.All(r) }
 
 // BlobCount returns the number of blobs.
-func BlobCount(r state.Reader) int { return blobTable.Len(r) }
+func BlobCount(r state.Reader) int { return state.Len(blobTable, r) }
 
 // BlobVersion changes with each change of a blob.
-func BlobVersion(r state.Reader) state.Version { return blobTable.Version(r) }
+func BlobVersion(r state.Reader) state.Version { return state.VersionOf(blobTable, r) }
 
 // BlobChanges is state.Table.Changes for blobs.
 func BlobChanges(r state.Reader, f *state.Follower[Blob]) iter.Seq2[*Blob, *Blob] {
-	return blobTable.Changes(r, f)
+	return state.Changes(blobTable, r, f)
 }
 
 // Sessions iterates over all sessions, also those of earlier eras.

@@ -130,7 +130,7 @@ func createBucket(tx *state.Txn, r *BucketCreateRequest) (none fsm.None, err err
 	case old != nil:
 		err = Refuse(structs.KindConflict, "BucketAlreadyExists",
 			"The requested bucket name is not available. All projects share the names of buckets.")
-	case limit >= 0 && int64(bucketTable.Count(tx, "project", string(b.ProjectID))) >= limit:
+	case limit >= 0 && int64(state.Count(bucketTable, tx, "project", string(b.ProjectID))) >= limit:
 		err = exceeded("project", limit, "buckets")
 	default:
 		bucketTable.Put(tx, &b)

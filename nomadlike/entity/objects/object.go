@@ -157,7 +157,7 @@ func GetObject(r state.Reader, b *Bucket, key string) *Object { return objectTab
 // ObjectsFrom iterates over the objects of a bucket in the order of their keys' bytes, from the first key that
 // is not below from.
 func ObjectsFrom(r state.Reader, b *Bucket, from string) iter.Seq[*Object] {
-	return objectTable.ScanWithin(r, "id", []string{b.ID}, from)
+	return state.ScanWithin(objectTable, r, "id", []string{b.ID}, from)
 }
 
 var errChanged = structs.Changedf("The object has changed.")

@@ -99,7 +99,7 @@ func GetUpload(r state.Reader, b *Bucket, key, id string) *Upload {
 // UploadsFrom is ObjectsFrom for uploads. Those of one key are in the order of their ids, which follow the key
 // in from after a zero byte.
 func UploadsFrom(r state.Reader, b *Bucket, from string) iter.Seq[*Upload] {
-	return uploadTable.ScanWithin(r, "id", []string{b.ID}, from)
+	return state.ScanWithin(uploadTable, r, "id", []string{b.ID}, from)
 }
 
 // GetPart returns a part, or nil.
@@ -109,7 +109,7 @@ func GetPart(r state.Reader, u *Upload, number int) *Part {
 
 // PartsFrom iterates over the parts of an upload from a number on, which is below 100,000.
 func PartsFrom(r state.Reader, u *Upload, number int) iter.Seq[*Part] {
-	return partTable.ScanWithin(r, "id", []string{u.ID}, partNumber(number))
+	return state.ScanWithin(partTable, r, "id", []string{u.ID}, partNumber(number))
 }
 
 func (ref UploadRef) find(r state.Reader) (*Bucket, *Upload, error) {

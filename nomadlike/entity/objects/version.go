@@ -96,7 +96,7 @@ func VersionsFrom(r state.Reader, b *Bucket, from string) iter.Seq[*Object] {
 		return ObjectsFrom(r, b, from)
 	}
 	return func(yield func(*Object) bool) {
-		nextOther, stop := iter.Pull(versionTable.ScanWithin(r, "id", []string{b.ID}, from))
+		nextOther, stop := iter.Pull(state.ScanWithin(versionTable, r, "id", []string{b.ID}, from))
 		defer stop()
 		other, _ := nextOther()
 		key, rank, _ := strings.Cut(from, "\x00")

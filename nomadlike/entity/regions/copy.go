@@ -72,7 +72,7 @@ var Replicate = fsm.RegisterOnce(706, "identity-replicate", applyReplicate)
 func applyReplicate(tx *state.Txn, r *ReplicateRequest) (fsm.None, error) {
 	if r.Number == 0 {
 		takeStaged(tx)
-	} else if first := stagedTable.First(tx, "id"); stagedTable.Len(tx) != r.Number || first.Change != r.Change {
+	} else if first := stagedTable.First(tx, "id"); state.Len(stagedTable, tx) != r.Number || first.Change != r.Change {
 		return fsm.None{}, structs.Errorf(structs.KindConflict, "a part of the identities is missing")
 	}
 	if r.At == 0 {

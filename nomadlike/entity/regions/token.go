@@ -72,7 +72,7 @@ var TokenCreate = fsm.RegisterOnce(703, "region-token-create",
 		if GetFederation(tx) == nil {
 			federationTable.Put(tx, &r.Federation)
 		}
-		if old := Get(tx, r.Own.Name); old != nil && old.URL != r.Own.URL && regionTable.Len(tx) > 1 {
+		if old := Get(tx, r.Own.Name); old != nil && old.URL != r.Own.URL && state.Len(regionTable, tx) > 1 {
 			return fsm.None{}, structs.Errorf(structs.KindConflict, "the authoritative region %s has the URL %s (want "+
 				"no -url: the new region names its own when it joins, and `kilonova region set-url` changes one)",
 				old.Name, old.URL)
@@ -92,7 +92,7 @@ func requireRoom(r state.Reader, name string) error {
 				other.Name)
 		}
 	}
-	if Get(r, name) == nil && regionTable.Len(r) >= Max {
+	if Get(r, name) == nil && state.Len(regionTable, r) >= Max {
 		return structs.Errorf(structs.KindConflict, "a federation has at most %d regions", Max)
 	}
 	return nil

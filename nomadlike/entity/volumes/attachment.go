@@ -62,7 +62,7 @@ func Attachments(r state.Reader) iter.Seq[*Attachment] { return attachmentTable.
 
 // NewestAttachments iterates over the attachments that are not newer than t, newest first.
 func NewestAttachments(r state.Reader, t structs.Time) iter.Seq[*Attachment] {
-	return attachmentTable.ScanFrom(r, "created", state.NewestFirst(t))
+	return state.ScanFrom(attachmentTable, r, "created", state.NewestFirst(t))
 }
 
 // VolumeAttachments iterates over the attachments of a volume, oldest first.

@@ -101,7 +101,7 @@ func ExternalDisks(r state.Reader) iter.Seq[*ExternalDisk] { return externalTabl
 
 // ExternalDisksFrom is ExternalDisks from an id on.
 func ExternalDisksFrom(r state.Reader, id structs.AttachmentID) iter.Seq[*ExternalDisk] {
-	return externalTable.ScanFrom(r, "id", string(id))
+	return state.ScanFrom(externalTable, r, "id", string(id))
 }
 
 // InstanceExternalDisks iterates over the external disks that an instance has or had.

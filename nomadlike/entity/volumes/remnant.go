@@ -49,7 +49,7 @@ func getRemnant(r state.Reader, h structs.HostID, id structs.VolumeID, store str
 
 // volumeRemnants returns the remnants of a volume in all stores of a host.
 func volumeRemnants(r state.Reader, h structs.HostID, id structs.VolumeID) (all []*Remnant) {
-	for m := range remnantTable.ScanWithin(r, "id", []string{string(h)}, string(id)) {
+	for m := range state.ScanWithin(remnantTable, r, "id", []string{string(h)}, string(id)) {
 		if !strings.HasPrefix(m.name(), string(id)) {
 			break
 		} else if m.VolumeID == id {

@@ -161,8 +161,8 @@ type Connectivity struct{ own, shared state.Follower[Store] }
 
 // Changed reports whether CanConnect may answer differently for r than for the state of the last call.
 func (c *Connectivity) Changed(r state.Reader) (changed bool) {
-	for _, changes := range []iter.Seq2[*Store, *Store]{storeTable.Changes(r, &c.own),
-		sharedTable.Changes(r, &c.shared)} {
+	for _, changes := range []iter.Seq2[*Store, *Store]{state.Changes(storeTable, r, &c.own),
+		state.Changes(sharedTable, r, &c.shared)} {
 		for old, now := range changes {
 			if changed = changed || old == nil || now == nil || old.Missing != now.Missing ||
 				old.Problem != now.Problem || old.Shared != now.Shared; changed {

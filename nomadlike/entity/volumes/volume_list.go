@@ -11,30 +11,30 @@ import (
 
 // VolumesFrom iterates over all volumes from an id on.
 func VolumesFrom(r state.Reader, id structs.VolumeID) iter.Seq[*Volume] {
-	return volumeTable.ScanFrom(r, "id", string(id))
+	return state.ScanFrom(volumeTable, r, "id", string(id))
 }
 
 // NewestVolumes iterates over the volumes of all projects that are not newer than t, newest first.
 func NewestVolumes(r state.Reader, t structs.Time) iter.Seq[*Volume] {
-	return volumeTable.ScanFrom(r, "created", state.NewestFirst(t))
+	return state.ScanFrom(volumeTable, r, "created", state.NewestFirst(t))
 }
 
 // ProjectVolumesFrom is ProjectVolumes without the volumes that are newer than t.
 func ProjectVolumesFrom(r state.Reader, p structs.ProjectID, t structs.Time) iter.Seq[*Volume] {
-	return volumeTable.ScanWithin(r, "project", []string{string(p)}, state.NewestFirst(t))
+	return state.ScanWithin(volumeTable, r, "project", []string{string(p)}, state.NewestFirst(t))
 }
 
 // CountVolumes returns the number of all volumes.
-func CountVolumes(r state.Reader) int { return volumeTable.Len(r) }
+func CountVolumes(r state.Reader) int { return state.Len(volumeTable, r) }
 
 // CountProjectVolumes returns the number of a project's volumes.
 func CountProjectVolumes(r state.Reader, p structs.ProjectID) int {
-	return volumeTable.Count(r, "project", string(p))
+	return state.Count(volumeTable, r, "project", string(p))
 }
 
 // ChangedVolumes returns the changes of volumes since f has seen them; see state.Table.Changes.
 func ChangedVolumes(r state.Reader, f *state.Follower[Volume]) iter.Seq2[*Volume, *Volume] {
-	return volumeTable.Changes(r, f)
+	return state.Changes(volumeTable, r, f)
 }
 
 // addImpairedKey puts a volume into the index "impaired" if it is not healthy even while all

@@ -42,6 +42,8 @@ func newLibvirtDev(t *testing.T) *agent {
 		"virt_type = \"qemu\"\n spice = true\n }\n}\nserver {\n lease_ttl = \"1m\"\n heartbeat_interval = \"1s\"\n}\n",
 		virt.socket), 0o600))
 	data := filepath.Join(dir, strings.Repeat("d", 120)) // too long for sockets
+	// The driver has its default directory here.
+	virt.instances = filepath.Join(data, "drivers", "libvirt", "instances")
 	a := &agent{t: t, name: "dev", ip: w.net + ".1", dir: data, virt: virt, space: space,
 		state: filepath.Join(data, "client"), env: []string{"KILONOVA_GUEST_IMAGE=" + guestImage(t)}}
 	require.NoError(t, os.Mkdir(a.dir, 0o700))

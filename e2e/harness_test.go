@@ -200,6 +200,9 @@ func (a *agent) killPlugins() {
 }
 
 func (a *agent) cleanup() {
+	if a.t.Failed() && a.virt != nil {
+		a.virt.logGuests(a.name)
+	}
 	a.stop()
 	a.killPlugins()
 	a.killDaemons()

@@ -7,12 +7,16 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 // libvirtd is the libvirtd of a simulated host.
@@ -75,6 +79,32 @@ func (l *libvirtd) virsh(args ...string) (string, error) {
 		err = fmt.Errorf("virsh %s: %w: %s", strings.Join(args, " "), err, out)
 	}
 	return strings.TrimSpace(string(out)), err
+}
+
+// logGuests logs the ends of the guests' consoles and of QEMU's logs, which also exist for deleted guests.
+func (l *libvirtd) logGuests(host string) {
+	const maxFiles, maxLines, maxBytes = 6, 60, 8 << 10
+	for _, pattern := range []string{l.instances + "/*/console.log", l.dir + "/log/qemu/*.log"} {
+		paths, _ := filepath.Glob(pattern)
+		slices.SortFunc(paths, func(a, b string) int { return modified(b).Compare(modified(a)) })
+		for _, path := range paths[:min(len(paths), maxFiles)] {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				text = []byte(err.Error())
+			}
+			end := string(text[max(0, len(text)-maxBytes):])
+			l.t.Logf("---- %s of %s\n%s", path, host, termtext.Clean(tail(end, maxLines)))
+		}
+	}
+}
+
+// modified returns the time of a file's last change, or the zero time if it is gone.
+func modified(path string) time.Time {
+	info, err := os.Stat(path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
 }
 
 // holds returns an error unless the host has the guest of v, running, or with want false, has

@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
 
 var (
@@ -192,13 +194,26 @@ func (l *lan) bootWith(number int, emulator ...string) *machine {
 	return m
 }
 
-// explain logs what the machine says about a failure.
+// machineLogs prints the journal, and the ends of the newest consoles of guests and logs of QEMU or LXC.
+const machineLogs = `sudo sh -c '
+	journalctl -n 60 --no-pager -t kilonova
+	journalctl -k -g DENIED --no-pager
+	for pattern in "/var/lib/kilonova/drivers/*/instances/*/console.log" "/var/log/libvirt/*/*.log"; do
+		for file in $(ls -t $pattern 2>/dev/null | head -n 6); do
+			printf "\n---- %s\n" $file
+			tail -c 8192 $file | tail -n 60
+		done
+	done'`
+
+// explain logs what the machine and its guests say about a failure.
 func (m *machine) explain(console string) {
-	log, err := m.try("sudo journalctl -n 60 --no-pager -t kilonova; sudo journalctl -k -g DENIED --no-pager || true")
+	log, _ := m.lan.try("tail -c 8192 " + console + " | tail -n 60")
+	m.t.Logf("---- console of %s\n%s", m.name, termtext.Clean(log))
+	log, err := m.try(machineLogs)
 	if err != nil {
-		log, _ = m.lan.try("tail -n 40 " + console)
+		log = err.Error()
 	}
-	m.t.Logf("---- %s\n%s", m.name, log)
+	m.t.Logf("---- logs of %s\n%s", m.name, termtext.Clean(log))
 	if *hold {
 		release := filepath.Join(m.lan.dir, "release")
 		m.t.Logf("until %s exists: %s", release, strings.Join(m.argv, " "))

@@ -50,9 +50,6 @@ func TestMain(m *testing.M) {
 	if p, err := binary(); err == nil && os.Getenv("KILONOVA_BIN") == "" {
 		_ = os.RemoveAll(filepath.Dir(p))
 	}
-	for _, dir := range oldBuilds.dirs {
-		_ = os.RemoveAll(dir)
-	}
 	if clientsStarted.Load() {
 		p, _ := clients()
 		p.stop()

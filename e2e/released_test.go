@@ -22,29 +22,34 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
 
-// oldBuilds has a directory for each commit that tests have built. TestMain removes them.
-var oldBuilds = struct {
-	sync.Mutex
-	dirs map[string]string
-}{dirs: map[string]string{}}
+// buildingCommit keeps two tests from building the same commit.
+var buildingCommit sync.Mutex
 
 // buildCommit returns a directory with the source of a commit, its program kilonova, and its
 // kilonova-driver-example. Call it before t.Parallel: the compiler would starve the parallel tests.
+// The directory stays in the user's cache for later runs, so tests must not change it.
 func buildCommit(t *testing.T, commit string) string {
 	released.Need(t, commit)
-	oldBuilds.Lock()
-	defer oldBuilds.Unlock()
-	if dir := oldBuilds.dirs[commit]; dir != "" {
+	buildingCommit.Lock()
+	defer buildingCommit.Unlock()
+	cache, err := os.UserCacheDir()
+	require.NoError(t, err)
+	dir := filepath.Join(cache, "kilonova-e2e", commit)
+	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
-	dir, err := os.MkdirTemp("", "kilonova-"+commit[:8]+"-")
+	require.NoError(t, os.MkdirAll(filepath.Dir(dir), 0o755))
+	work, err := os.MkdirTemp(filepath.Dir(dir), "new-")
 	require.NoError(t, err)
-	oldBuilds.dirs[commit] = dir
+	defer os.RemoveAll(work)
 	// Its own packages compile faster without optimization. The libraries are those in Go's cache.
 	out, err := exec.Command("sh", "-ec", `git -C .. archive "$0" | tar -xC "$1"
-		CGO_ENABLED=0 go build -C "$1" -trimpath -gcflags './...=-N -l -dwarf=false' -ldflags -w -o . \
-			. ./plugins/example/kilonova-driver-example`, commit, dir).CombinedOutput()
+		CGO_ENABLED=0 go build -C "$1" -trimpath -buildvcs=false -gcflags './...=-N -l -dwarf=false' \
+			-ldflags -w -o . . ./plugins/example/kilonova-driver-example`, commit, work).CombinedOutput()
 	require.NoError(t, err, "%s", out)
+	if err := os.Rename(work, dir); err != nil {
+		require.DirExists(t, dir, "%v", err) // another run may have been faster
+	}
 	return dir
 }
 

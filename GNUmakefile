@@ -60,7 +60,7 @@ package: console ## Build packages, archives and SHA256SUMS in build/package (TA
 	NFPM=$(NFPM) LDFLAGS='$(LDFLAGS)' scripts/package build/package $(TARGETS)
 
 .PHONY: release
-release: ## Build and sign a release in build/release (KEY=FINGERPRINT; after make suites)
+release: ## Build and sign a release in build/release (KEY=FINGERPRINT; after make suites deep)
 	@scripts/release build/release "$${KEY-}" $(TARGETS)
 
 .PHONY: windows
@@ -141,19 +141,30 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
 	$(SUITES) rest $(ARGS)
 
-e2e-%: ## Run a suite, such as e2e-volumes, and record its pass (root; after make deps; ARGS='-run TestManaging')
+e2e-%: ## Run a suite, such as e2e-volumes, and record its results (root; after make deps; ARGS='-run TestManaging')
 	$(SUITES) run $* $(ARGS)
 
 .PHONY: soak
-soak: e2e-soak ## Upgrade a cluster with real guests, then load and break it for an hour (root; ARGS='-soak 8h')
+soak: e2e-soak ## Upgrade a cluster with real guests, then load and break it for three rounds (root; ARGS='-soak 8h')
 
 .PHONY: suites
-suites: ## Run the outdated suites (hours; root; after make deps)
+suites: ## Run the tests of the suites whose inputs have changed (up to hours; root; after make deps)
 	$(SUITES) outdated
 
+.PHONY: deep
+deep: ## Run what only a release needs: whole matrices, more builds, an hour of soak (hours; root; after make deps)
+	$(SUITES) deep
+
+.PHONY: flakes
+flakes: e2e-flakes ## Repeat tests of the cluster and the client ten times with the race detector (hours; root)
+
 .PHONY: suites-status
-suites-status: ## List the suites, each with its last pass
+suites-status: ## List the slowest tests, and the suites with their times and what is outdated
 	@$(SUITES) status
+
+.PHONY: suites-record
+suites-record: ## Write the results of the suites to .ci/passes.jsonl, for a commit of its own
+	@$(SUITES) record
 
 .PHONY: aws-sdk
 aws-sdk:

@@ -17,7 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/released"
 )
 
-var soakTime = flag.Duration("soak", time.Hour, "how long TestSoak begins new rounds after the upgrade")
+var soakTime = flag.Duration("soak", 0, "how long TestSoak begins new rounds, to find leaks; 0 runs three rounds")
 
 // soakPatience limits each wait. The guests are emulated, and share two processors with five agents.
 const soakPatience = 10 * time.Minute
@@ -40,7 +40,7 @@ func TestSoak(t *testing.T) {
 	s.step("the upgrade", s.upgrade)
 	s.step("a balancer for the job", s.addBalancer)
 	var samples []sample
-	for began := time.Now(); time.Since(began) < *soakTime; {
+	for began := time.Now(); s.round < 3 || time.Since(began) < *soakTime; {
 		s.round++
 		s.step("a deployment and a backup, with a killed leader", s.deployAndBackUp)
 		s.step("a drain, with a leader that is cut off", func() { s.drain(s.clients[0], s.cutLeader) })
@@ -52,7 +52,10 @@ func TestSoak(t *testing.T) {
 		t.Logf("after round %d: %v", s.round, samples[s.round-1])
 	}
 	s.deleteAll()
-	require.NoError(t, levelsOff(samples))
+	// The server's history of events grows for about 17 minutes, which three rounds cannot tell from a leak.
+	if *soakTime > 0 {
+		require.NoError(t, levelsOff(samples))
+	}
 }
 
 // soakServer has lines for the server block. With the defaults, the log would grow for longer than the test runs.

@@ -40,6 +40,7 @@ func TestRelease(t *testing.T) {
 	require.Contains(t, sh.refuse("touch new; "+makeRelease), "?? new")
 	sh.run(`sed -i 's/Prerelease = ".*"/Prerelease = "dev"/' version/version.go; git add -A; git commit -qm dev`)
 	require.Contains(t, sh.refuse(makeRelease), "development version")
+	sh.run("rm .ci/passes.jsonl") // its passes may hold for this commit
 	sh.run(`sed -i 's/Prerelease = ".*"/Prerelease = ""/' version/version.go; git commit -qam release`)
 	require.Contains(t, sh.refuse(makeRelease), "outdated: ")
 	tag := "git tag --force v" + version.Version

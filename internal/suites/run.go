@@ -13,64 +13,44 @@ import (
 	"time"
 )
 
-// runSuite runs the steps of a suite, and records each pass at once. It resumes a run that has begun on the same own
-// files. That run keeps its stamp, so the suite stays outdated if other sources have changed in between.
-func (c *checkout) runSuite(s suite) error {
-	st, err := c.statusOf(s)
+// runSuite runs the outdated parts of a suite, and records each result at once. With again, it runs all parts of
+// a suite that is current.
+func (c *checkout) runSuite(su suite, again bool) error {
+	all, err := c.statuses([]suite{su})
 	if err != nil {
 		return err
 	}
-	untracked, err := c.listFiles("--others", ".")
-	if err != nil {
+	s := all[0]
+	if s.current() && !again {
+		return nil
+	}
+	if s.current() {
+		s.outdated = s.parts
+	}
+	fmt.Fprintf(c.out, "suites: %s runs %d of its %d tests and steps\n", s.name, len(s.outdated), len(s.parts))
+	if err := c.setUp(su); err != nil {
 		return err
 	}
-	if len(untracked) > 0 {
-		fmt.Fprintln(c.out, "suites: the pass holds in other clones only if you commit", strings.Join(untracked, " "))
-	}
-	e := st.entry
-	if st.resumable() {
-		fmt.Fprintf(c.out, "suites: %s resumes after %s\n", s.name, strings.Join(e.Begun.Done, " "))
-	} else {
-		e.Begun = &run{Date: time.Now().UTC().Format(time.DateOnly), stamp: st.present}
-	}
-	if err := c.setUp(s); err != nil {
-		return err
-	}
-	began := time.Now().Add(-time.Duration(e.Begun.Seconds) * time.Second)
-	passed := func(part string) error {
-		e.Begun.Done = append(e.Begun.Done, part)
-		e.Begun.Seconds = int(time.Since(began).Seconds())
-		return c.save(e)
-	}
-	var failures []error
-	for _, step := range s.steps {
-		if slices.Contains(e.Begun.Done, step.name) {
+	var failures error
+	for _, st := range s.steps {
+		due := partsOf(st, s.outdated)
+		switch {
+		case len(due) == 0:
 			continue
-		}
-		if step.tests == "" {
-			err = c.shell(step.command).Run()
-		} else {
-			err = c.runTests(step, e.Begun.Done, passed)
-		}
-		if errors.Is(err, errOutsideOfTests) {
-			// Such as a leak that TestMain finds. It would not show again if its test were left out.
-			e.Begun.Done = slices.DeleteFunc(e.Begun.Done, func(part string) bool {
-				return strings.HasPrefix(part, step.name+"/")
-			})
-		}
-		if err == nil {
-			err = passed(step.name)
+		case st.tests == "":
+			err = c.runStep(st, due[0])
+		default:
+			err = c.runTests(s, st, due)
 		}
 		if err != nil {
-			e.Begun.Failed = true
-			failures = append(failures, fmt.Errorf("%s failed in its step %s: %w", s.name, step.name, err), c.save(e))
+			failures = errors.Join(failures, fmt.Errorf("%s failed in its step %s: %w", s.name, st.name, err))
 		}
 	}
-	if len(failures) > 0 {
-		return errors.Join(failures...)
-	}
-	e.Begun.Done, e.Begun.Failed = nil, false
-	return c.save(entry{Suite: s.name, Passed: e.Begun})
+	return failures
+}
+
+func partsOf(st step, parts []part) []part {
+	return slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return p.step != st.name })
 }
 
 // runWith runs the first step of a suite with more arguments. They may leave tests out, so it records nothing.
@@ -80,14 +60,14 @@ func (c *checkout) runWith(s suite, args []string) error {
 	}
 	first := s.steps[0]
 	if first.tests != "" {
-		args = append([]string{"-run", first.tests}, args...)
+		args = append([]string{"-run", first.tests, "-skip", first.except}, args...)
 	}
 	return c.shell(first.command, args...).Run()
 }
 
 func (c *checkout) setUp(s suite) error {
 	for _, command := range s.setup {
-		if err := c.shell(command).Run(); err != nil {
+		if _, err := runAndMeasure(c.shell(command)); err != nil {
 			return fmt.Errorf("%s: %w", command, err)
 		}
 	}
@@ -105,73 +85,97 @@ func (c *checkout) shell(command string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-var errOutsideOfTests = errors.New("the test program failed after its tests had passed")
+// timed runs a command, and returns a result with its times.
+func timed(cmd *exec.Cmd) (result, error) {
+	began := time.Now()
+	cpu, err := runAndMeasure(cmd)
+	return result{Failed: err != nil, Seconds: seconds(time.Since(began)), CPUSeconds: seconds(cpu)}, err
+}
 
-// runTests runs the tests of a step that are not done, and calls passed for each one.
-func (c *checkout) runTests(step step, done []string, passed func(part string) error) error {
-	var skip []string
-	for _, part := range done {
-		if test, ok := strings.CutPrefix(part, step.name+"/"); ok {
-			skip = append(skip, test)
-		}
+func seconds(d time.Duration) int { return int(d.Round(time.Second).Seconds()) }
+
+func (c *checkout) runStep(st step, p part) error {
+	res, err := timed(c.shell(st.command))
+	res.Part, res.Inputs = p.name, p.inputs
+	return errors.Join(err, c.save(res))
+}
+
+// runTests runs some tests of a step. A test that is skipped or does not run has failed.
+func (c *checkout) runTests(s status, st step, due []part) error {
+	open := map[string]part{}
+	for _, p := range due {
+		open[p.test] = p
 	}
-	cmd := c.shell(step.command, "-json", "-run", step.tests, "-skip", "^("+strings.Join(skip, "|")+")$")
-	cmd.Stdout = nil
-	events, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	passes := 0
-	failed, err := c.follow(events, func(test string) error {
-		passes++
-		return passed(step.name + "/" + test)
+	cmd := c.shell(st.command, "-json", "-run", "^("+strings.Join(slices.Sorted(maps.Keys(open)), "|")+")$")
+	events, output := io.Pipe()
+	cmd.Stdout = output
+	var whole result
+	var exit error
+	go func() {
+		whole, exit = timed(cmd)
+		output.Close()
+	}()
+	err := c.follow(events, func(test string, took time.Duration) error {
+		p := open[test]
+		delete(open, test)
+		return c.save(result{Part: p.name, Inputs: p.inputs, Seconds: seconds(took)})
 	})
 	_, _ = io.Copy(c.out, events) // after an error, so that the tests can end and clean up
-	exit := cmd.Wait()
+
+	var failed []part
 	switch {
-	case len(failed) > 0:
-		return errors.Join(err, fmt.Errorf("not passed: %s", strings.Join(failed, " ")))
-	case exit != nil && passes > 0:
-		return errors.Join(err, errOutsideOfTests)
+	case len(open) > 0:
+		failed = slices.Collect(maps.Values(open))
+		exit = fmt.Errorf("not passed: %s", strings.Join(slices.Sorted(maps.Keys(open)), " "))
+	case exit != nil:
+		// Such as a leak that TestMain finds. It would not show again if its test were left out.
+		failed = due
+		exit = fmt.Errorf("the test program failed after its tests had passed: %w", exit)
+	case len(due) == len(partsOf(st, s.parts)):
+		whole.Part = s.name + "/" + st.name
+		err = errors.Join(err, c.save(whole))
+	}
+	for _, p := range failed {
+		err = errors.Join(err, c.save(result{Part: p.name, Inputs: p.inputs, Failed: true}))
 	}
 	return errors.Join(err, exit)
 }
 
-// follow reads the output of `go test -json`. It prints a line for each test that ends, and the output of those
-// that have not passed, whose names it returns. A skipped test has not passed.
-func (c *checkout) follow(events io.Reader, passed func(test string) error) (failed []string, _ error) {
+// follow reads the output of `go test -json`. It prints a line for each test that passes, and the output of
+// the others.
+func (c *checkout) follow(events io.Reader, passed func(test string, took time.Duration) error) error {
 	outputs := map[string][]byte{}
+	began := map[string]time.Time{} // the time that Go reports lacks parallel subtests
 	for decoder := json.NewDecoder(events); decoder.More(); {
 		var e struct {
 			Action, Test, Output string
-			Elapsed              float64
+			Time                 time.Time
 		}
 		if err := decoder.Decode(&e); err != nil {
-			return nil, err
+			return err
 		}
 		test, _, isSubtest := strings.Cut(e.Test, "/")
 		switch {
 		case test == "":
 			fmt.Fprint(c.out, e.Output)
-		case e.Action == "pass" && !isSubtest:
-			fmt.Fprintf(c.out, "--- PASS: %s (%.0fs)\n", test, e.Elapsed)
-			delete(outputs, test)
-			if err := passed(test); err != nil {
-				return nil, err
-			}
-		case e.Action == "fail" && !isSubtest:
-			fmt.Fprintf(c.out, "%s", outputs[test])
-			outputs[test] = nil
-		default:
+		case e.Action == "output" || isSubtest:
 			outputs[test] = append(outputs[test], e.Output...)
+		case e.Action == "run" || e.Action == "cont": // a parallel test continues when it is its turn
+			began[test] = e.Time
+		case e.Action == "pass":
+			took := e.Time.Sub(began[test])
+			fmt.Fprintf(c.out, "--- PASS: %s (%ds)\n", test, seconds(took))
+			delete(outputs, test)
+			if err := passed(test, took); err != nil {
+				return err
+			}
+		case e.Action == "fail":
+			fmt.Fprintf(c.out, "%s", outputs[test])
+			delete(outputs, test)
 		}
 	}
-	failed = slices.Sorted(maps.Keys(outputs))
-	for _, test := range failed { // skipped, or cut short by a panic or the timeout
+	for _, test := range slices.Sorted(maps.Keys(outputs)) { // skipped, or cut short by a panic or the timeout
 		fmt.Fprintf(c.out, "%s", outputs[test])
 	}
-	return failed, nil
+	return nil
 }

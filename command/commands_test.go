@@ -120,7 +120,7 @@ func TestBadArguments(t *testing.T) {
 		{"region set-url west", "takes 2 arguments, not 1"},
 		{"region remove", "takes one argument, not 0"},
 		{"region promote west", "at most 0 arguments"},
-		{"tls cert create -client -host-id 7", "invalid UUID"},
+		{"tls cert create -client -host-id 7", "invalid uuid"},
 		{"identity bootstrap -openrc -json", "-openrc conflicts with"},
 		{"identity bootstrap -password-stdin", "no password on stdin"},
 		{"identity bootstrap -address nowhere", `invalid address "nowhere"`},

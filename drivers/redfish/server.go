@@ -28,6 +28,7 @@ type Server struct {
 	mu      sync.Mutex
 	drivers map[*Driver]bool
 	http    *http.Server // nil without drivers
+	socket  net.Listener // of http
 	pin     string
 }
 
@@ -63,6 +64,7 @@ func (s *Server) add(d *Driver, address, dataDir string) error {
 			IdleTimeout: requestTimeout, TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}},
 			ErrorLog: d.logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
 		s.http, s.pin, s.drivers = server, pinOf(cert), map[*Driver]bool{}
+		s.socket = listener
 		go func() { _ = server.ServeTLS(listener, "", "") }() // ends with Close
 	}
 	if s.http.Addr != address {
@@ -81,6 +83,7 @@ func (s *Server) remove(d *Driver) error {
 	}
 	server := s.http
 	s.http = nil
+	defer func() { _ = s.socket.Close() }() // the server does not know it until ServeTLS has begun
 	return server.Close()
 }
 

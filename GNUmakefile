@@ -84,18 +84,19 @@ dev: ## Install what is needed, build, and run a development agent (ARGS='-http-
 	@echo "dev: step 3 of 3: starting the agent; the first start also builds the image of a test guest"
 	scripts/dev $(ARGS)
 
-# These would make `make test` compile large libraries that the binary lacks. `make check` tests them.
-LARGE_LIBRARIES := drivers/vmware|internal/lint
+# `make check` tests these. The first three need large libraries that the binary lacks, and the walk sends 77,000
+# requests.
+NOT_QUICK := drivers/redfish|drivers/vmware|internal/lint|server/tests/walk
 .PHONY: test
 test: ## Install a compiler if needed, and run the quick unit tests; Go skips those that it has seen pass
 	scripts/deps/install build
-	go test -short -tags quick -vet=off $(UNIT) $$(go list ./... | grep -vE '/($(LARGE_LIBRARIES))(/|$$)')
+	go test -short -tags quick -vet=off $(UNIT) $$(go list ./... | grep -vE '/($(NOT_QUICK))(/|$$)')
 
 .PHONY: check
 check: test lint race sim-test ## Linters, all unit tests, the race detector, and the simulator (after make deps)
 
 # The tests of SEQUENTIAL mostly compute, and take ten times as long with the race detector. `make e2e-long`
-# runs them with it too, and with all cases of properties.
+# runs those that start goroutines with it too, and `make deep` tries all cases of properties.
 SEQUENTIAL := server/[a-z]*/api(/.*)?|server/(tests/.*|httpapi/schema)|command(/jobfile|/agent/config)?|internal/docs
 SEQUENTIAL := $(SEQUENTIAL)|nomadlike/(entity/.*|work/commands|state/btree|scheduler|whatif)|plugins/selinux|drivers/hyperv
 # `make test` has run all other packages whole.

@@ -474,6 +474,7 @@ func TestServerRestarts(t *testing.T) {
 // Collected reports are split into messages with a limited number of elements and a limited size.
 func TestReportsAreSplit(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	w := steadyWorld(t)
 	n := newNode(t, "a")
 	a := w.agent(n)

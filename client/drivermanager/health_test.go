@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -34,6 +35,7 @@ func (e *env) awaitHealth(prints *collected[*driver.Fingerprint], healthy bool, 
 }
 
 func TestHungPluginIsUnhealthyUntilItAnswers(t *testing.T) {
+	testtool.Slow(t)
 	e := newEnv(t)
 	e.config.PingInterval = 500 * time.Millisecond // the kill is then beyond the deadline of a wait
 	var prints collected[*driver.Fingerprint]

@@ -20,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -511,6 +512,7 @@ func TestDamagedRecord(t *testing.T) {
 }
 
 func TestHungPluginIsReplaced(t *testing.T) {
+	testtool.Slow(t)
 	e := newEnv(t)
 	e.config.PingInterval = 100 * time.Millisecond
 	p := e.plugin()
@@ -528,6 +530,7 @@ func TestHungPluginIsReplaced(t *testing.T) {
 }
 
 func TestShutdownOfHungPlugin(t *testing.T) {
+	testtool.Slow(t)
 	e := newEnv(t)
 	p := e.plugin()
 	require.NoError(t, p.WaitReady(e.ctx()))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -46,6 +47,7 @@ func TestStartTimeoutIsNamed(t *testing.T) {
 }
 
 func TestHostShowsStderrOfFailedStart(t *testing.T) {
+	testtool.Slow(t)
 	e := newEnv(t)
 	e.config.Command, e.config.MinBackoff = []string{"/bin/sh", "-c", "echo no libacme >&2; exit 127"}, time.Hour
 	var prints collected[*driver.Fingerprint]

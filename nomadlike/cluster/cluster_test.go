@@ -90,6 +90,7 @@ func TestUnknownTypeFromFollowerIsRefused(t *testing.T) {
 // active, none is created twice, and the claims match the instances.
 func TestLeaderDiesUnderLoad(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	c := newTestCluster(t, 3)
 	l := c.leader()
 	unlimited(t, l)

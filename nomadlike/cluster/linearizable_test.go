@@ -303,6 +303,7 @@ func TestLinearizable(t *testing.T) {
 // server.
 func TestStaleReadsAreCaught(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	o := options{net: newFaultNet(t), memory: true}
 	c := newClusterWith(t, 3, o)
 	l := c.leader()

@@ -253,6 +253,7 @@ func TestNoMajority(t *testing.T) {
 // An isolated server can be closed at once. Close does not wait for answers of the others.
 func TestStopWhileCutOff(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	o := options{net: newFaultNet(t), memory: true}
 	c := newClusterWith(t, 3, o)
 	l := c.leader()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
@@ -149,6 +150,7 @@ func TestAuthorityFromOldDisksNeedsConsent(t *testing.T) {
 
 func TestPromotionOfALaggingRegionNeedsConsent(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	for _, follow := range []bool{true, false} {
 		east := newAuthority(t, 1)
 		west, north := newSite(t, "west", false), newSite(t, "north", false)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/regions"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -42,6 +43,7 @@ func newMissedRemoval(t *testing.T, westRuns bool) (east, west, north *site) {
 
 func TestHeldRegionKeepsARemovedOneOut(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	east, west, north := newMissedRemoval(t, true)
 	west.await("the removal", heldFor("west was removed"))
 	require.ErrorContains(t, west.Follow(t.Context()), "with a new token")

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testport"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 )
 
@@ -103,6 +104,7 @@ func TestServers(t *testing.T) {
 // An agent that leaves gets another status than one that fails, and hooks are called for both.
 func TestLeaveAndFailure(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	a := pool(t, "a", nil)
 	var mu sync.Mutex
 	heard := map[string]bool{}

@@ -103,7 +103,7 @@ func cloudAt(t *testing.T, o target.Options) *cloud {
 }
 
 func (c *cloud) useTarget(o target.Options) {
-	o.Passphrase = []byte("passphrase")
+	o.Passphrase, o.WeakKey = []byte("passphrase"), true
 	t, err := target.New(o)
 	require.NoError(c.t, err)
 	c.Service = New(c.core, Options{Targets: &Targets{Own: []*target.Target{t}, Default: o.Name},

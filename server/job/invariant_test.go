@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
@@ -145,6 +146,7 @@ func deployWithKills(t *testing.T, change func(*api.GroupSpec), kills bool) stri
 // keeps its budget and settles.
 func TestInvariants(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			c := newCloud(t)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/api"
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/identities"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
@@ -373,6 +374,7 @@ func TestDecisionOfADeposedLeaderHasNoEffect(t *testing.T) {
 }
 
 func TestLargeJobDoesNotStarveAnother(t *testing.T) {
+	testtool.Slow(t)
 	inCloud(t, func(t *testing.T, c *cloud) {
 		c.setQuota(map[string]int64{"instances": -1, "cores": -1, "ram": -1})
 		c.stop()

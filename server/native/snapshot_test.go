@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
@@ -51,6 +52,7 @@ func TestSnapshot(t *testing.T) {
 
 func TestRestoreKeepsThePresentState(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	w, dir := newWorld(t), filepath.Join(t.TempDir(), "blobs")
 	blobs, err := blob.Open(dir, nil)
 	require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
@@ -83,6 +84,7 @@ var recordHistories = flag.String("record-histories", "", "add the logs in $KILO
 // rule has changed: keep the old one until settings.Reached reports a new format.
 func TestHistoriesDoNotChange(t *testing.T) {
 	t.Parallel()
+	testtool.Slow(t)
 	files, err := filepath.Glob("testdata/*.gz")
 	require.NoError(t, err)
 	seen := map[effect]bool{}

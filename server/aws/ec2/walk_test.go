@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -139,6 +140,7 @@ func (w walk) disturb(c networked) {
 
 // TestRandomActions checks that no action gets a 5xx, and that a refused action changes no state.
 func TestRandomActions(t *testing.T) {
+	testtool.Slow(t)
 	c := newNetworked(t)
 	w, names := walk{rand.New(rand.NewPCG(1, 1)), map[string][]string{}}, slices.Sorted(maps.Keys(actions))
 	learn := func(r reply) {

@@ -38,6 +38,9 @@ type cost struct {
 // defaultCost is the second recommendation of RFC 9106.
 var defaultCost = cost{Passes: 3, MemoryKiB: 64 << 10, Lanes: 4}
 
+// lowCost is the least that Argon2id allows.
+var lowCost = cost{Passes: 1, MemoryKiB: 8, Lanes: 1}
+
 func (k *keyFile) checksum() Sum {
 	return sha256.Sum256(fmt.Appendf(nil, "%d %d %d %x %x", k.Passes, k.MemoryKiB, k.Lanes, k.Salt, k.Key))
 }

@@ -46,6 +46,8 @@ type Options struct {
 	S3         *S3Options
 	Passphrase []byte
 	ReadOnly   bool
+	// WeakKey makes a new key file quick to open, and its passphrase quick to guess. It is for tests.
+	WeakKey bool
 }
 
 // Target is a directory or a bucket with backups. It is safe for concurrent use.
@@ -65,6 +67,9 @@ type Target struct {
 // and tries again after a failure.
 func New(o Options) (*Target, error) {
 	t := &Target{name: o.Name, readOnly: o.ReadOnly, passphrase: bytes.Clone(o.Passphrase), cost: defaultCost}
+	if o.WeakKey {
+		t.cost = lowCost
+	}
 	t.lengths.folders = map[string]*folderLengths{}
 	switch {
 	case len(o.Passphrase) == 0:

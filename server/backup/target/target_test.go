@@ -19,8 +19,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var lowCost = cost{Passes: 1, MemoryKiB: 8, Lanes: 1}
-
 func open(t testing.TB, o Options) *Target {
 	t.Helper()
 	if o.Passphrase == nil {

@@ -1,6 +1,7 @@
 package walk
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -314,13 +315,19 @@ type request struct {
 	waits                  bool // the handler waits for a host
 }
 
-// streamRecorder ends a stream soon after it has begun.
+// streamRecorder ends a stream soon after its last line.
 type streamRecorder struct {
 	*httptest.ResponseRecorder
-	cancel func()
+	end *time.Timer
 }
 
-func (s streamRecorder) Flush() { time.AfterFunc(20*time.Millisecond, s.cancel) }
+func (s streamRecorder) Flush() {
+	pause := 20 * time.Millisecond
+	if !bytes.Contains(s.Body.Bytes(), []byte(`"events"`)) {
+		pause = time.Second // on a busy machine, the first events may come late
+	}
+	s.end.Reset(pause)
+}
 
 func (c *cloud) send(r request) *httptest.ResponseRecorder {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
@@ -355,7 +362,9 @@ func (c *cloud) send(r request) *httptest.ResponseRecorder {
 	}
 	a := httptest.NewRecorder()
 	if r.endless {
-		c.handler.ServeHTTP(streamRecorder{a, cancel}, req)
+		end := time.AfterFunc(time.Hour, cancel)
+		defer end.Stop()
+		c.handler.ServeHTTP(streamRecorder{a, end}, req)
 	} else {
 		c.handler.ServeHTTP(a, req)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/objects"
 	"github.com/kilonova-cloud/kilonova/server/aws/s3"
 )
@@ -39,6 +40,7 @@ func (c *cloud) versionPages(query string, visit func(reply)) {
 }
 
 func TestVersionsFollowAModel(t *testing.T) {
+	testtool.Slow(t)
 	c, random := newCloud(t), rand.New(rand.NewPCG(1, 2))
 	type version struct{ id, data string } // a delete marker has no data
 	keys, model := []string{"a", "a/1", "a/2", "b"}, map[string][]version{}

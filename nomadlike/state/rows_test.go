@@ -52,7 +52,8 @@ func (m model) where(match func(*item) bool) (all []*item) {
 func (m model) check(t *testing.T, r Reader, word, id string) {
 	require.Equal(t, m[id], itemTable.Get(r, id))
 	require.Len(t, m, Len(itemTable, r))
-	require.Equal(t, m.where(func(v *item) bool { return v.ID >= id }), slices.Collect(ScanFrom(itemTable, r, "id", id)))
+	from := slices.Collect(ScanFrom(itemTable, r, "id", id))
+	require.Equal(t, m.where(func(v *item) bool { return v.ID >= id }), from)
 	inGroup := m.where(func(v *item) bool { return v.Group == word && word != "" })
 	require.Equal(t, inGroup, slices.Collect(itemTable.Scan(r, "group", word)))
 	require.Equal(t, m.where(func(v *item) bool { return slices.Contains(inGroup, v) && v.ID >= id }),

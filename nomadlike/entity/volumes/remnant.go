@@ -87,7 +87,8 @@ func leaveRemnants(tx *state.Txn, before, after *Volume) {
 		old, generation = before.Involved(), before.Generation
 	}
 	if after != nil {
-		involved, generation, renewed = after.Involved(), after.Generation, after.Renewed
+		involved = after.Involved()
+		generation, renewed = after.Generation, after.Renewed
 	}
 	for _, h := range old {
 		if !slices.Contains(involved, h) && GetStore(tx, h, before.Store) != nil {

@@ -79,7 +79,7 @@ redfish-medium: ## Build the medium that deploys bare metal, build/redfish-mediu
 dev: ## Install what is needed, build, and run a development agent (ARGS='-http-addr ...')
 	@echo "dev: step 1 of 3: installing missing packages"
 	scripts/deps/install dev
-	@echo "dev: step 2 of 3: building; the first build takes about 3 minutes on two cores, and prints nothing meanwhile"
+	@echo "dev: step 2 of 3: building; the first build takes about 5 minutes on two cores, and prints nothing meanwhile"
 	$(MAKE) --no-print-directory build
 	@echo "dev: step 3 of 3: starting the agent; the first start also builds the image of a test guest"
 	scripts/dev $(ARGS)

@@ -172,9 +172,14 @@ func checkRepeats(before, after state.Reader, j *jobs.Job) error {
 		if op == nil {
 			continue
 		}
+		began := s.Since
+		// The reboot of an instance in ERROR needs no budget, and so begins with a change of the slot's status alone.
+		if s.Task == jobs.TaskReboot && instances.GetInstance(before, s.InstanceID).VM == instances.VMError {
+			began = s.Revision
+		}
 		for old := range instances.OperationsOfInstance(before, s.InstanceID) {
-			if old.Kind == op.Kind && old.UserID == op.UserID && old.CreateIndex > s.Since {
-				return fmt.Errorf("%s has a second %s since its task began at #%d", s.Name(), op.Kind, s.Since)
+			if old.Kind == op.Kind && old.UserID == op.UserID && old.CreateIndex > began {
+				return fmt.Errorf("%s has a second %s since its task began at #%d", s.Name(), op.Kind, began)
 			}
 		}
 	}

@@ -102,7 +102,12 @@ func (l *losses) checkRevert(before, after state.Reader, j *jobs.Job) error {
 		return nil
 	}
 	if !d.Active() {
-		l.settled[j.Job], l.counts[j.Job] = before.Index(), j.Counts[0].Slots
+		l.counts[j.Job] = j.Counts[0].Slots
+	}
+	// A stop that cancels a deployment asks for the deletion of its disks. If the job runs again before they are gone,
+	// they still belong to that deployment.
+	if !d.Active() && (d.Status != jobs.DeploymentCancelled || d.Stable) {
+		l.settled[j.Job] = before.Index()
 	}
 	scaled := now.Version == j.Version && now.CheckIndex != j.CheckIndex
 	if scaled || j.Goal != jobs.Running || jobs.StableVersion(before, j.Key) == nil {

@@ -75,7 +75,7 @@ func eachReleaseFrom(t *testing.T, first string, test func(t *testing.T, dir str
 	}
 }
 
-// isLatest reports whether a result of buildCommit is that of the latest release.
+// isLatest reports whether dir, a folder from buildCommit, has the build of the latest release.
 func isLatest(t *testing.T, dir string) bool { return dir == buildCommit(t, released.Latest()) }
 
 // upgradeAtOnce stops all agents, and starts them with this program. That works from every release.
@@ -173,7 +173,7 @@ func (r *volumeSite) upgradeUnderWrites(rolling bool) {
 	} else {
 		r.upgradeAtOnce()
 	}
-	// A snapshot replaces the daemons, so that those of both programs work together.
+	// A snapshot replaces the volume's daemons. This shows that old and new daemons work together.
 	r.os("volume snapshot create --force --volume busy mixed")
 	r.await("snapshot mixed", "status", "available")
 	r.counted("counter")

@@ -31,7 +31,7 @@ func Wait(path string) (*Lock, error) {
 // every process has closed the file. The file is read-only, because the child may have fewer rights.
 func TakeForChild(path string) (*os.File, error) { return openLocked(path, os.O_RDONLY, tryLock) }
 
-// Held reports whether a process has the lock. It does not create a missing file.
+// Held reports whether a process has locked the file. A missing file is not locked, and Held does not create it.
 func Held(path string) (bool, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -8,7 +8,7 @@ import (
 	"uuid"
 )
 
-// The namespaces of RFC 9562, for Derive.
+// These are the standard namespaces of RFC 9562. Pass one of them to Derive.
 var (
 	DNS = uuid.MustParse("6ba7b810-9dad-11d1-80b4-00c04fd430c8")
 	URL = uuid.MustParse("6ba7b811-9dad-11d1-80b4-00c04fd430c8")

@@ -6,17 +6,17 @@ import (
 	"net/url"
 )
 
-// KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a root volume.
+// KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a volume.
 type KeptDisk struct {
-	ID         string `json:"id"`   // for a root volume, this is the volume's id
+	ID         string `json:"id"`   // for a volume, this is the volume's id
 	Kind       string `json:"kind"` // local or volume
 	ProjectID  string `json:"project_id"`
-	InstanceID string `json:"instance_id"` // the instance that had the disks, which may be deleted
-	Name       string `json:"name"`        // the name of that instance, or of its slot in a job
+	InstanceID string `json:"instance_id"` // the instance that had the disks, which may be deleted; "" after a restore
+	Name       string `json:"name"`        // the name of that instance, of its slot in a job, or of the restored volume
 	Job        string `json:"job,omitempty"`
-	Cause      string `json:"cause"` // evacuation, repair, cover, adoption, replacement or stop
+	Cause      string `json:"cause"` // evacuation, repair, cover, adoption, replacement, stop or restore
 	// Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
-	// the state of a TPM.
+	// the state of a TPM. After a restore, the only disk is volume.
 	Disks   []string `json:"disks"`
 	SizeGiB int64    `json:"size_gib"` // the sum of all disks; a root disk with the size of its image counts as 0
 	// Status is available, unreachable (until its host is back), restoring or deleting.
@@ -27,7 +27,7 @@ type KeptDisk struct {
 	Host  string `json:"host,omitempty"` // the host that keeps local disks; only administrators see it
 }
 
-// KeptDiskRestoreRequest describes the volume that gets a kept disk. A root volume takes only Name.
+// KeptDiskRestoreRequest describes the volume that gets a kept disk. A kept volume takes only Name.
 type KeptDiskRestoreRequest struct {
 	Disk       string `json:"disk,omitempty"`        // "" is the first of KeptDisk.Disks
 	Name       string `json:"name,omitempty"`        // "" is the name of the instance and of the disk
@@ -62,7 +62,7 @@ func (c *Client) KeptDisks(ctx context.Context, allProjects bool) ([]KeptDisk, e
 	return list[KeptDisk](ctx, c, "/v1/kept-disks", allProjectsQuery(allProjects), "kept_disks")
 }
 
-// RestoreKeptDisk begins to copy a kept local disk to a new volume, and leaves the disk as it is. A kept root volume
+// RestoreKeptDisk begins to copy a kept local disk to a new volume, and leaves the disk as it is. A kept volume
 // becomes an ordinary volume.
 func (c *Client) RestoreKeptDisk(ctx context.Context, id string,
 	req KeptDiskRestoreRequest) (restore KeptDiskRestore, err error) {

@@ -20,7 +20,7 @@ func init() {
 		var all bool
 		return &definition{
 			name: "kept-disk list", usage: "[options]", synopsis: "List kept disks", agent: true, output: true,
-			prose: "Lists the local disks and root volumes that the cluster has replaced and kept, oldest first. " +
+			prose: "Lists the local disks and volumes that the cluster has replaced and kept, oldest first. " +
 				"Disks without a time under Until stay until you delete them.",
 			flags: func(set *flag.FlagSet) {
 				set.BoolVar(&all, "all-projects", false, "List the kept disks of all projects; for administrators")
@@ -33,9 +33,9 @@ func init() {
 		return &definition{
 			name: "kept-disk restore", usage: "[options] ID", synopsis: "Get a kept disk back as a volume", agent: true,
 			output: true, min: 1, max: 1, flags: c.flags, run: c.run,
-			prose: "Copies a kept local disk to a new volume, and waits for that. The kept disk stays. A kept root " +
+			prose: "Copies a kept local disk to a new volume, and waits for that. The kept disk stays. A kept " +
 				"volume needs no copy: it becomes an ordinary volume. In place of the ID you can give the name of " +
-				"the instance, if the list has that name once.",
+				"the instance or volume, if the list has that name once.",
 		}
 	})
 	register(func() *definition {
@@ -60,7 +60,7 @@ func runKeptDiskList(ctx context.Context, s *session, allProjects bool) error {
 }
 
 func keptDiskRows(all []api.KeptDisk) [][]string {
-	rows := [][]string{{"ID", "Instance", "Kind", "Disks", "GiB", "Cause", "Kept", "Until", "Status"}}
+	rows := [][]string{{"ID", "Name", "Kind", "Disks", "GiB", "Cause", "Kept", "Until", "Status"}}
 	for _, d := range all {
 		rows = append(rows, []string{d.ID, d.Name, d.Kind, pick(len(d.Disks) == 0, "(TPM)", joined(d.Disks)),
 			number(int(d.SizeGiB)), d.Cause, moment(d.KeptAt.Time), moment(d.Until.Time), d.Status})

@@ -61,15 +61,29 @@ func TestOwnerDecidesAboutKeptDisks(t *testing.T) {
 	f.cli("instance", "migrate", id)
 }
 
-// The cluster evacuates the instance by itself, and the policy then saves its blank disk twice.
-func TestLostDiskOfARealGuestComesBack(t *testing.T) {
-	t.Parallel()
+// newSiteWithTarget returns a site that has a target for backups.
+func newSiteWithTarget(t *testing.T) *volumeSite {
 	store, passphrase := t.TempDir(), filepath.Join(t.TempDir(), "passphrase")
 	require.NoError(t, os.WriteFile(passphrase, []byte("a passphrase\n"), 0o600))
-	r := newVolumeSite(t, func(f *site) {
+	return newVolumeSite(t, func(f *site) {
 		f.servers[0].configure(fmt.Sprintf("server {\n backup {\n target \"filer\" {\n dir = %q\n"+
 			"passphrase_file = %q\n}\n}\n}", store, passphrase))
 	})
+}
+
+// cutOff takes the power from a host, and fences it.
+func (r *volumeSite) cutOff(host *agent) {
+	host.kill()
+	host.killPlugins()
+	host.virt.powerCycle()
+	r.awaitCLI("down", "{{.status}}", "host", "status", host.name)
+	r.line("host fence -confirm-off " + host.name)
+}
+
+// The cluster evacuates the instance by itself, and the policy then saves its blank disk twice.
+func TestLostDiskOfARealGuestComesBack(t *testing.T) {
+	t.Parallel()
+	r := newSiteWithTarget(t)
 	r.boot("--image guest")
 	r.line("instance update -on-partition stop " + residentName)
 	r.shell.run("echo precious >/precious && sync")
@@ -79,11 +93,7 @@ func TestLostDiskOfARealGuestComesBack(t *testing.T) {
 	id := r.s.server(residentName).ID
 
 	own, other := r.hosts()
-	own.kill()
-	own.killPlugins()
-	own.virt.powerCycle()
-	r.awaitCLI("down", "{{.status}}", "host", "status", own.name)
-	r.line("host fence -confirm-off " + own.name)
+	r.cutOff(own)
 	r.awaitActive(id, other)
 	r.bootID()
 	r.shell.refuse("test -e /precious")
@@ -109,4 +119,36 @@ func TestLostDiskOfARealGuestComesBack(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(own.virt.instances, id))
 	r.line("disk-loss acknowledge " + residentName)
 	r.requireProblem("disks-lost", false)
+}
+
+// The volume is encrypted, so its copy is of use only with the key of the restored volume.
+func TestLostVolumeOfARealGuestComesBack(t *testing.T) {
+	t.Parallel()
+	r := newSiteWithTarget(t)
+	r.boot("--image guest")
+	r.create("data", "--size 1 --type secret")
+	write := func(text string) {
+		r.shell.run(fmt.Sprintf("echo %s | dd of=%s conv=fsync", text, r.attach("data")))
+		r.detach("data")
+	}
+	write("saved")
+	r.cli("backup", "policy", "set", "-cron", "0 2 1 1 *", "-keep", "last=1", "-all-projects", "nightly")
+	r.line("backup policy run nightly")
+	write("newer")
+	_, other := r.hosts()
+	if pool := other.name + "@local#local"; r.os("volume show -f value -c os-vol-host-attr:host data") != pool {
+		r.os("volume migrate --host " + pool + " data")
+		r.await("data", "migration_status", "success")
+	}
+
+	r.cutOff(other)
+	r.line("backup restore -lost")
+	other.start()
+	r.requireProblem("volume-kept", true)
+	require.Regexp(t, `data +volume +volume +1 +restore .* available`, r.cli("kept-disk", "list"))
+	require.NotContains(t, r.cli("operator", "unknown-data", "list"), other.name)
+	r.line("kept-disk restore data")
+	r.requireProblem("volume-kept", false)
+	require.Equal(t, "saved", r.shell.run("head -c 5 "+r.attach("data")))
+	require.Equal(t, "newer", r.shell.run("head -c 5 "+r.attach("data-before-restore")))
 }

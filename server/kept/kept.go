@@ -1,6 +1,6 @@
 // Package kept gives owners the disks that the cluster has replaced and kept, and the records of those losses.
 //
-// Local disks are kept as orphans on their hosts (instances.Kept), and root volumes as ordinary volumes with a mark
+// Local disks are kept as orphans on their hosts (instances.Kept), and volumes as ordinary volumes with a mark
 // (volumes.KeptRoot). The state machine decides what is kept. This package shows both kinds as one list.
 package kept
 
@@ -112,6 +112,9 @@ func viewRoot(rd state.Reader, root *volumes.KeptRoot) api.KeptDisk {
 	v := api.KeptDisk{ID: string(root.VolumeID), Kind: "volume", ProjectID: string(root.ProjectID),
 		InstanceID: string(root.InstanceID), Name: root.Slot, Job: root.Job, Cause: root.Cause,
 		Disks: []string{backups.RootDisk}, SizeGiB: root.SizeGiB, Status: "available", KeptAt: stamp(root.At)}
+	if root.Cause == volumes.CauseRestore {
+		v.Disks = []string{"volume"}
+	}
 	if own := volumes.GetVolume(rd, root.VolumeID); own != nil && !own.Reachable(rd) {
 		v.Status = "unreachable"
 	}
@@ -174,7 +177,7 @@ func (s *Service) Delete(ctx context.Context, caller policy.Caller, storage Volu
 		return err
 	}
 	for snapshot := range volumes.VolumeSnapshots(f.rd, f.root.VolumeID) {
-		return conflict("the kept root volume has snapshots: run `kilonova volume snapshot delete %s` first",
+		return conflict("the kept volume has snapshots: run `kilonova volume snapshot delete %s` first",
 			snapshot.ID)
 	}
 	err = storage.DeleteVolume(ctx, caller, id)

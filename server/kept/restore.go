@@ -33,7 +33,7 @@ func invalid(format string, args ...any) error {
 	return structs.Errorf(structs.KindInvalid, format, args...)
 }
 
-// Restore begins to copy a kept local disk to a new volume in the disk's project, or makes a kept root volume an
+// Restore begins to copy a kept local disk to a new volume in the disk's project, or makes a kept volume an
 // ordinary one. storage is nil with an external Block Storage service.
 func (s *Service) Restore(ctx context.Context, caller policy.Caller, storage *volume.Service, id string,
 	req api.KeptDiskRestoreRequest) (structs.VolumeID, error) {
@@ -53,8 +53,8 @@ func (s *Service) Restore(ctx context.Context, caller policy.Caller, storage *vo
 
 func (s *Service) releaseRoot(ctx context.Context, f found, req api.KeptDiskRestoreRequest) error {
 	switch {
-	case req.VolumeType != "" || (req.Disk != "" && req.Disk != backups.RootDisk):
-		return invalid("a kept root volume keeps its type, and is its only disk: name neither")
+	case req.VolumeType != "" || (req.Disk != "" && req.Disk != viewRoot(f.rd, f.root).Disks[0]):
+		return invalid("a kept volume keeps its type, and is its only disk: name neither")
 	case req.Name != "" && volumes.GetVolume(f.rd, f.root.VolumeID) == nil:
 		return invalid("cannot rename a volume of an external Block Storage service: restore it without a name")
 	}

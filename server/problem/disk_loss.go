@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -32,6 +33,18 @@ func ofCoverDisks(rd state.Reader, _ structs.Time) (all []problem) {
 			all = append(all, problem{key: key{coverDisks, k.ProjectID, k.Name}, since: k.At,
 				what: "The disks of slot " + k.Name + ", which has covered for a lost slot, stay until " +
 					k.Until.Time().UTC().Format(time.DateOnly),
+				next: command("kept-disk list"), nextOutside: command("kept-disk list -all-projects")})
+		}
+	}
+	return all
+}
+
+// ofKeptVolumes tells the owner of a restored volume that data which its backup lacked has returned.
+func ofKeptVolumes(rd state.Reader, _ structs.Time) (all []problem) {
+	for k := range volumes.KeptRoots(rd) {
+		if k.Cause == volumes.CauseRestore {
+			all = append(all, problem{key: key{volumeKept, k.ProjectID, string(k.VolumeID)}, since: k.At,
+				what: "A lost host has returned with the data that volume " + k.Slot + " had before its restore",
 				next: command("kept-disk list"), nextOutside: command("kept-disk list -all-projects")})
 		}
 	}

@@ -32,7 +32,8 @@ const (
 type check func(rd state.Reader, now structs.Time) []problem
 
 var checks = []check{ofHosts, ofOrphans, ofDrains, ofRebalancer, ofInstances, ofVolumes, ofBackups, ofSlots,
-	ofMisdated, ofTakeOver, ofUnknownData, ofDeployments, ofRollouts, ofRuns, ofDiskLosses, ofCoverDisks}
+	ofMisdated, ofTakeOver, ofUnknownData, ofDeployments, ofRollouts, ofRuns, ofDiskLosses, ofCoverDisks,
+	ofKeptVolumes}
 
 // Options have what a Finder needs beside the core. Each may be nil.
 type Options struct {

@@ -129,6 +129,9 @@ var causes = map[*Kind]func(*cloud){
 		c.put("orphans", &instances.Orphan{HostID: "h", Kept: &instances.Kept{ID: "k", ProjectID: "p", Name: "shop-web-1",
 			Cause: instances.CauseCover, Until: now()}})
 	},
+	volumeKept: func(c *cloud) {
+		c.put("kept_root_volumes", &volumes.KeptRoot{VolumeID: "v", ProjectID: "p", Cause: volumes.CauseRestore})
+	},
 	hostOrphans: func(c *cloud) { c.put("orphans", &instances.Orphan{HostID: "h"}) },
 	drainStuck: func(c *cloud) {
 		c.addHost(func(h *instances.Host) { h.Disabled = true })

@@ -48,6 +48,7 @@ var (
 	regionHeld       = newKind("region-held", api.SeverityCritical)
 
 	coverDisks         = newKind("cover-disks", api.SeverityWarning)
+	volumeKept         = newKind("volume-kept", api.SeverityWarning)
 	diskFull           = newKind("disk-full", api.SeverityWarning)
 	clockJumped        = newKind("clock-jumped", api.SeverityWarning)
 	dutyFailing        = newKind("duty-failing", api.SeverityWarning)

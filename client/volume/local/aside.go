@@ -1,14 +1,15 @@
 package local
 
 import (
-	"fmt"
+	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 )
 
 // setAside keeps a copy from before the generation at which its volume was restored from a backup. The copy gets an id
-// that no volume has, so the cluster reports it as unknown data, and removes it only when an operator says so.
+// that no volume has, so the host reports it as unknown. The cluster then makes a kept volume of it.
 func (v *vol) setAside(renewed uint64) error {
 	if renewed == 0 {
 		return nil
@@ -19,7 +20,11 @@ func (v *vol) setAside(renewed uint64) error {
 	if s.Top == "" || s.Generation >= renewed {
 		return nil
 	}
-	aside := fmt.Sprintf("%s-old-%d", v.dir, s.Generation)
+	id, err := volumes.AsideID(v.id, v.host, s.Generation)
+	if err != nil {
+		return err
+	}
+	aside := filepath.Join(v.store.cfg.Dir, string(id))
 	if err := atomicfile.Rename(v.dir, aside); err != nil {
 		return volume.Classify(err)
 	}

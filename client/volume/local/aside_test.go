@@ -33,7 +33,9 @@ func TestCopyFromBeforeARestoreIsSetAside(t *testing.T) {
 	require.NoError(t, err)
 	found = slices.DeleteFunc(found, func(f volume.Found) bool { return f.SizeGiB == 0 })
 	require.Len(t, found, 1)
-	require.NotEqual(t, l.ID, found[0].ID)
+	of, err := volumes.AsideID(found[0].ID, "a", found[0].Generation)
+	require.NoError(t, err)
+	require.Equal(t, l.ID, of)
 
 	// The host can take a copy of the restored volume.
 	l.Update(func(layout *volumes.Layout) {

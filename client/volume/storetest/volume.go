@@ -3,10 +3,10 @@ package storetest
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"slices"
 	"testing"
 	"time"
+	"uuid"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,7 +36,7 @@ type Method func(context.Context, volume.Store, *volumes.Layout) error
 // Place records a volume of 1 GiB with copies on hosts, and its engine on the first. A volume in
 // shared storage has no copies.
 func (c *Cluster) Place(hosts ...structs.HostID) *Volume {
-	l := volumes.Layout{ID: structs.VolumeID(rand.Text()), SizeGiB: 1, Generation: 2, Engine: hosts[0]}
+	l := volumes.Layout{ID: structs.VolumeID(uuid.New().String()), SizeGiB: 1, Generation: 2, Engine: hosts[0]}
 	for _, host := range hosts {
 		l.Copies = append(l.Copies, volumes.Copy{HostID: host})
 	}

@@ -11,6 +11,9 @@ import (
 
 // KeptRoot marks the root volume of an instance that a job has deleted. The volume is an ordinary one in every other
 // respect. The mark ends when the volume is attached, transferred or deleted, or when its owner releases it.
+//
+// With CauseRestore it marks a copy that a host has set aside. That has no instance and no job, and Slot is the name of
+// the restored volume.
 type KeptRoot struct {
 	structs.Meta
 	VolumeID   structs.VolumeID   `codec:"v"`
@@ -18,7 +21,7 @@ type KeptRoot struct {
 	InstanceID structs.InstanceID `codec:"i"`
 	Job        string             `codec:"j"`
 	Slot       string             `codec:"s"`
-	Cause      string             `codec:"c"` // an instances.Cause
+	Cause      string             `codec:"c"` // an instances.Cause, or CauseRestore
 	SizeGiB    int64              `codec:"sz"`
 	At         structs.Time       `codec:"t"`
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// SetUnknown replaces the records of the volumes that a host has without an assignment.
-func SetUnknown(tx *state.Txn, host structs.HostID, copies []backups.UnknownCopy) {
+// SetUnknown replaces the records of the volumes that a host has without an assignment. The copies that it has
+// set aside go to their owners instead.
+func SetUnknown(tx *state.Txn, host structs.HostID, copies []backups.UnknownCopy, now structs.Time) {
 	for _, old := range UnknownOn(tx, host) {
 		backups.PutUnknown(tx, &backups.Unknown{ID: old.ID})
 	}
 	for _, c := range copies {
 		c.HostID = host
-		if isUnknown(tx, &c) {
+		if isUnknown(tx, &c) && !keepAside(tx, &c, now) {
 			place := GetStore(tx, host, c.Store).Service()
 			backups.PutUnknown(tx, &backups.Unknown{ID: string(c.VolumeID) + "@" + place, Kind: backups.UnknownVolume,
 				Place: place, Files: 1, Bytes: c.SizeGiB << 30, Volume: &c})

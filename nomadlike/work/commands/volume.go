@@ -29,7 +29,7 @@ var VolumeReport = fsm.Register(316, "volume-report", func(tx *state.Txn, r *vol
 		volumes.RegisterStores(tx, instances.GetHost(tx, r.HostID).ForVolumes(), *r.Stores, r.Now)
 	}
 	if r.Unknown != nil {
-		volumes.SetUnknown(tx, r.HostID, *r.Unknown)
+		volumes.SetUnknown(tx, r.HostID, *r.Unknown, r.Now)
 	}
 	for i := range r.Outcomes {
 		volumes.Report(tx, r.HostID, &r.Outcomes[i], r.Now)

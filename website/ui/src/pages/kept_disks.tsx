@@ -93,6 +93,11 @@ function whyNotRestorable({ status, disks }: KeptDisk) {
   return disks.length === 0 && "It has only the state of a TPM.";
 }
 
+function diskNames({ kind, cause, disks }: KeptDisk) {
+  if (kind === "volume" && cause !== "restore") return "root volume";
+  return disks.join(", ") || "TPM";
+}
+
 const Actions = ({ kept }: { kept: KeptDisk }) => (
   <Menu text="⋯" label={`Actions for ${kept.name}`}>
     <Button rule="kilonova:kept_disks:restore" off={whyNotRestorable(kept)} onClick={() => restore(kept)}>
@@ -117,7 +122,7 @@ const Disks = ({ rows }: { rows: KeptDisk[] }) => (
     columns={{
       Instance: (row) => <NameIn item={row} project={row.project_id} />,
       State: (row) => <State is={row.status} />,
-      Disks: (row) => (row.kind === "volume" ? "root volume" : row.disks.join(", ") || "TPM"),
+      Disks: diskNames,
       Size: (row) => row.size_gib > 0 && gibibytes(row.size_gib),
       Cause: (row) => row.cause,
       Kept: (row) => date(row.kept_at),

@@ -236,10 +236,10 @@ func (c *shell) try(command string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// run repeats a command until it succeeds.
+// run repeats a command until it succeeds. The guest may have to boot first, which takes minutes on a busy machine.
 func (c *shell) run(command string) (out string) {
 	c.t.Helper()
-	eventually(c.t, time.Minute, command, func() (err error) {
+	eventually(c.t, 3*time.Minute, command, func() (err error) {
 		out, err = c.try(command)
 		return err
 	})

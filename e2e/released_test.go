@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -21,6 +22,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/released"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 )
+
+// Each release takes minutes to compile, so `make e2e` leaves the older ones to `make e2e-releases`.
+var allReleases = flag.Bool("all-releases", false, "open the data of every release, not only of the latest")
 
 // buildingCommit keeps two tests from building the same commit.
 var buildingCommit sync.Mutex
@@ -63,6 +67,9 @@ func eachRelease(t *testing.T, test func(t *testing.T, dir string)) {
 func eachReleaseFrom(t *testing.T, first string, test func(t *testing.T, dir string)) {
 	commits := released.Commits()
 	commits = commits[slices.Index(commits, first):]
+	if !*allReleases {
+		commits = []string{released.Latest()}
+	}
 	for _, commit := range commits {
 		buildCommit(t, commit)
 	}

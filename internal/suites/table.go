@@ -100,7 +100,7 @@ var table = []suite{
 		setup: []string{build, "scripts/deps/install long", tickingGuest},
 		steps: []step{
 			{name: "e2e", command: e2e, data: guestData,
-				tests: "^Test((Backup|Import|LostDisk)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
+				tests: "^Test((Backup|Import|LostDisk|LostVolume)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
 			{name: "debian-13", data: guestData + debian13Data, command: onDebian13 + "./drivers/libvirt " +
 				"-run 'OfOneMoment|SurvivesTheReader|JobEndsEarly|OpenEncrypted|OpenDisksInFiles' -built-guest"},
 		},
@@ -109,6 +109,12 @@ var table = []suite{
 		name:  "regions",
 		setup: []string{build},
 		steps: []step{{name: "e2e", command: e2e, tests: "^TestRegion[A-Z]"}},
+	},
+	{
+		name:  "releases",
+		setup: []string{build},
+		steps: []step{{name: "data", command: e2e + "-all-releases", tests: "^TestReleased(Data|Jobs)",
+			data: guestData + "internal/released/commits e2e/released-jobs/"}},
 	},
 	{
 		name:  "tempest",

@@ -77,7 +77,7 @@ func (s *soak) measure() sample {
 	}
 	for name, paths := range dirs {
 		// Two folders reach their limits only after the test: the audit log rotates, and the fencing record of a
-		// deleted instance stays for a month. du fails if a file is deleted meanwhile, and still counts the others.
+		// deleted instance stays for a week. du fails if a file is deleted meanwhile, and still counts the others.
 		options := []string{"-amxc", "--exclude=audit", "--exclude=state/fence"}
 		sizes, _ := exec.Command("du", append(options, paths...)...).Output()
 		s.save(fmt.Sprint(name, "-", s.round, ".du"), sizes)

@@ -17,11 +17,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-// memory is how long a record outlives the instance's last call. The contract asks for a day.
-const memory = 30 * 24 * time.Hour
-
-// sweepEvery is the least time between two searches for records older than memory.
-const sweepEvery = 24 * time.Hour
+// memory is the least time between two sweeps, and so the least time by which a record outlives its last
+// use. The contract asks for a day.
+const memory = 7 * 24 * time.Hour
 
 // Records are safe for concurrent use. They are no inventory: losing them loses no guest.
 type Records struct {
@@ -29,7 +27,7 @@ type Records struct {
 
 	mu      sync.Mutex
 	records map[string]record // what is on disk, as far as it was read since swept
-	swept   time.Time
+	swept   time.Time         // or opened; only its monotonic reading counts
 }
 
 type record struct {
@@ -38,24 +36,21 @@ type record struct {
 	Done string `json:"done,omitempty"`
 }
 
-// Open keeps the records in dir, one small file for each instance, and removes those that no call
-// can need any more, as later writes do daily. dir is made. "" keeps the records in memory, for tests.
+// Open keeps the records in dir, one small file for each instance, which later writes remove when no
+// call can need it any more. dir is made. "" keeps the records in memory, for tests.
 func Open(dir string) (*Records, error) {
-	r := &Records{dir: dir, records: map[string]record{}}
+	r := &Records{dir: dir, records: map[string]record{}, swept: time.Now()}
 	if dir == "" {
 		return r, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	if err := r.sweep(); err != nil {
-		return nil, err
-	}
 	return r, nil
 }
 
-// sweep removes the records that are older than memory. It spares those that were read since the last
-// sweep, as each report of a guest does. The caller holds mu, unless it is Open.
+// sweep removes the records that were not used since the last sweep. Each report of a guest uses its
+// record. The dates of the files do not count, because the wall clock may be wrong. The caller holds mu.
 func (r *Records) sweep() error {
 	r.swept = time.Now()
 	defer clear(r.records)
@@ -67,10 +62,7 @@ func (r *Records) sweep() error {
 		if _, used := r.records[entry.Name()]; used {
 			continue
 		}
-		info, err := entry.Info()
-		if err == nil && time.Since(info.ModTime()) > memory {
-			err = os.Remove(r.path(entry.Name()))
-		}
+		err := os.Remove(r.path(entry.Name()))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -119,11 +111,11 @@ func (r *Records) write(instanceID string, now record) error {
 			}
 			return driver.Errorf(kind, "write the fencing record of instance %s: %v", instanceID, err)
 		}
-		if time.Since(r.swept) > sweepEvery {
-			_ = r.sweep() // an old record does no harm, so it must not fail a call
-		}
 	}
 	r.records[instanceID] = now
+	if r.dir != "" && time.Since(r.swept) > memory {
+		_ = r.sweep() // an old record does no harm, so it must not fail a call
+	}
 	return nil
 }
 

@@ -54,7 +54,7 @@ func TestRecords(t *testing.T) {
 	require.EqualValues(t, 5, generation, "a refused generation is not remembered")
 }
 
-func TestRecordsForgetAndComplain(t *testing.T) {
+func TestRecordsIgnoreDatesAndComplain(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f, err := Open(dir)
@@ -62,13 +62,15 @@ func TestRecordsForgetAndComplain(t *testing.T) {
 	ref := driver.InstanceRef{InstanceID: testID, Generation: 3}
 	require.NoError(t, f.Admit(ref, 0))
 	path := filepath.Join(dir, testID)
-	old := time.Now().Add(-memory - time.Hour)
+	old := time.Now().AddDate(-1, 0, 0)
 	require.NoError(t, os.Chtimes(path, old, old))
 	f, err = Open(dir)
 	require.NoError(t, err)
-	require.NoFileExists(t, path)
-	require.NoError(t, f.Check(driver.InstanceRef{InstanceID: testID, Generation: 1}))
+	require.NoError(t, f.Admit(driver.InstanceRef{InstanceID: "other", Generation: 1}, 0))
+	require.ErrorIs(t, f.Check(driver.InstanceRef{InstanceID: testID, Generation: 1}), driver.ErrConflict)
 
+	f, err = Open(dir)
+	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, []byte("{"), 0o600))
 	require.ErrorContains(t, f.Check(ref), path, "a broken record is no licence")
 	require.NoError(t, f.Check(driver.InstanceRef{InstanceID: "../" + testID}))

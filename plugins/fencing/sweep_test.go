@@ -1,7 +1,6 @@
 package fencing
 
 import (
-	"os"
 	"testing"
 	"time"
 
@@ -19,16 +18,17 @@ func TestOldRecordsGoWithoutARestart(t *testing.T) {
 		require.ErrorIs(t, r.Check(driver.InstanceRef{InstanceID: id, Generation: 1}), driver.ErrConflict)
 	}
 	longAgo := time.Now().Add(-memory - time.Hour)
+	admit("deleted")
+	admit("running")
+	r.swept = longAgo
+	admit("first-week")
+	require.FileExists(t, r.path("deleted"), "its last use may have been just now")
+	requireKept("running")
 	admit("recent")
-	for _, id := range []string{"deleted", "running"} {
-		admit(id)
-		require.NoError(t, os.Chtimes(r.path(id), longAgo, longAgo))
-	}
-	for _, id := range []string{"first-day", "second-day"} {
-		r.swept = longAgo
-		admit(id)
-		requireKept("running")
-	}
+	r.swept = longAgo
+	admit("second-week")
+	requireKept("running")
+	requireKept("second-week")
 	require.NoFileExists(t, r.path("deleted"))
 	require.NotContains(t, r.records, "deleted")
 	requireKept("recent")

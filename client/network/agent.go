@@ -13,6 +13,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
 // Agent connects the ports of a host to their networks. Its methods may be called concurrently.
@@ -33,6 +34,9 @@ type Agent struct {
 	applied chan struct{} // wakes maintain after a view was applied
 	fenced  chan struct{} // see Fenced
 	tasks   sync.WaitGroup
+
+	checking     chan []driver.HostCheck // receives the result of checks that have outlasted a call of Checks
+	checkTimeout time.Duration
 }
 
 const (
@@ -40,6 +44,8 @@ const (
 	retryInterval = 5 * time.Second
 	// announceInterval is the time between two announcements of a new external address.
 	announceInterval = time.Second
+	// checkTimeout is the time after which Checks reports that the agent hangs.
+	checkTimeout = 2 * time.Minute
 )
 
 // New returns an agent that has changed nothing yet. What the kernel lacks is in Facts().Missing
@@ -47,7 +53,7 @@ const (
 func New(cfg Config) (*Agent, error) {
 	cfg.setDefaults()
 	a := &Agent{cfg: cfg, awaited: map[structs.PortID]context.CancelFunc{}, portStates: newPortStates(),
-		applied: make(chan struct{}, 1), fenced: make(chan struct{})}
+		applied: make(chan struct{}, 1), fenced: make(chan struct{}), checkTimeout: checkTimeout}
 	if cfg.Dir != "" {
 		a.journal.path = filepath.Join(cfg.Dir, journalFile)
 		_ = os.Remove(filepath.Join(cfg.Dir, "view")) // of older agents, which would restore it after a downgrade
@@ -80,6 +86,9 @@ func (a *Agent) Facts() networks.Agent {
 
 // Close ends the agent. Networks, filters and routers continue to work.
 func (a *Agent) Close() {
+	if a.checking != nil {
+		<-a.checking // they use the data plane
+	}
 	a.build.Lock()
 	plane := a.plane
 	a.plane = nil

@@ -2,6 +2,7 @@ package network
 
 import (
 	"maps"
+	"time"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
@@ -18,7 +19,27 @@ const (
 // Checks is like the function Checks. It also takes into use what the kernel lacked before, and updates
 // Facts. A failure never adds to Facts().Missing, for which the servers would unbind the ports of running
 // guests. It must not be called concurrently with itself or Close.
+//
+// Nothing can interrupt a call that hangs in the kernel. The checks wait for the present change of the
+// networks, so they fail if such a call holds up either of the two.
 func (a *Agent) Checks() []driver.HostCheck {
+	if a.checking == nil {
+		result := make(chan []driver.HostCheck, 1)
+		a.checking = result
+		go func() { result <- a.runChecks() }()
+	}
+	select {
+	case checks := <-a.checking:
+		a.checking = nil
+		return checks
+	case <-time.After(a.checkTimeout):
+		return []driver.HostCheck{{Name: CheckModules, Blocks: driver.AbilityNetworks,
+			Text: "a change or check of the networks has not ended for minutes, so ports and filters are not " +
+				"updated; look for blocked tasks in `dmesg`, and reboot the host if there are any"}}
+	}
+}
+
+func (a *Agent) runChecks() []driver.HostCheck {
 	a.build.Lock()
 	plane := a.plane
 	a.build.Unlock()

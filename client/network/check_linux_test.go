@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
@@ -173,4 +174,20 @@ func TestBridgeFilterIsLoaded(t *testing.T) { // not parallel: a concurrent fork
 	write("proc/sys/net/bridge/bridge-nf-call-iptables", "1")
 	require.NoError(t, m.load())
 	require.Equal(t, "001", settings(), "the setting of another program")
+}
+
+func TestHangingChangeFailsTheChecks(t *testing.T) {
+	t.Parallel()
+	a := newLab(t, 1).hosts[0].agent
+	a.checkTimeout = time.Millisecond
+	a.build.Lock() // as a change does that hangs in the kernel
+	first, second := a.Checks(), a.Checks()
+	a.build.Unlock()
+	require.Len(t, first, 1)
+	require.False(t, first[0].Passed)
+	require.Equal(t, driver.AbilityNetworks, first[0].Blocks)
+	require.Equal(t, first, second, "a new text would make the host register again")
+
+	a.checkTimeout = checkTimeout
+	require.Empty(t, a.Checks()[0].Blocks)
 }

@@ -16,7 +16,8 @@ import (
 )
 
 // connect returns a connection for one transaction in a network namespace. It must have no deadline:
-// after one, the library repeats its failed read forever.
+// after one, the library repeats its failed read forever. A deadline would not end a transaction either,
+// because the kernel runs it within the system call that sends it. Agent.Checks reports one that hangs.
 func connect(ns netns.NsHandle) (*nftables.Conn, error) {
 	return nftables.New(nftables.WithNetNSFd(int(ns)), nftables.WithSockOptions(func(c *netlink.Conn) error {
 		return errors.Join(c.SetWriteBuffer(64<<20), c.SetReadBuffer(64<<20))

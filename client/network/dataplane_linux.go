@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -25,6 +26,9 @@ type dataplane struct {
 	host    *space
 	lock    *filelock.Lock // see space.lock
 	filters filters
+	// machines is the content of machineSet; nil if it is unknown.
+	machines []netip.Addr
+	servers  map[string][]netip.Addr // by the hosts in cfg.Servers
 	// crossings may be used while a change is applied.
 	crossings *crossings
 	// hasPortFeatures is true once probePortFeatures has passed. Only check uses it.
@@ -100,6 +104,7 @@ func (d *dataplane) apply(old, p *plan, current bool) failures {
 	if old == nil {
 		failed.add(upkeep, makeOutside(d.host, d.cfg, false))
 	}
+	failed.add(upkeep, d.guardMachines(old, p))
 	forwarding, err := d.startingPoint(old)
 	if failed.add(wholeHost, err) {
 		return failed

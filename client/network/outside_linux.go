@@ -1,10 +1,13 @@
 package network
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -54,7 +57,8 @@ func loadOutsideRules(host *space, cfg *Config, replace bool) error {
 	if err != nil {
 		return err
 	}
-	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: NATBridge}
+	machines := machineSet()
+	table := machines.Table
 	isEmpty := func(chain string) bool {
 		rules, err := conn.GetRules(table, &nftables.Chain{Name: chain})
 		return err != nil || len(rules) == 0
@@ -68,15 +72,84 @@ func loadOutsideRules(host *space, cfg *Config, replace bool) error {
 	}
 	t := &transaction{Conn: conn}
 	conn.FlushTable(conn.AddTable(table))
+	t.addSet(machines) // an existing set keeps its addresses until the agent has a view
+	destinations := [][]expr.Any{{load(expr.PayloadBaseNetworkHeader, 16, 4),
+		&expr.Lookup{SourceRegister: 1, SetName: machines.Name}}}
+	for _, network := range nearby {
+		destinations = append(destinations, within(expr.PayloadBaseNetworkHeader, 16, network))
+	}
 	t.hook(table, "input", nftables.ChainHookInput, 0, guardCluster(cfg.ClusterPorts, nil)...)
 	// Packets between floating IPs only cross the bridge, and keep their source.
 	crossing := slices.Concat(isNATBridge(expr.MetaKeyOIFNAME, expr.CmpOpEq), then(expr.VerdictAccept))
 	t.hook(table, "forward", nftables.ChainHookForward, 0,
-		append([][]expr.Any{crossing}, guardCluster(cfg.ClusterPorts, nearby)...)...)
+		append([][]expr.Any{crossing}, guardCluster(cfg.ClusterPorts, destinations)...)...)
 	chain := conn.AddChain(&nftables.Chain{Name: "postrouting", Table: table, Type: nftables.ChainTypeNAT,
 		Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
 	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: masquerade(cfg.NAT.Masked())})
 	return conn.Flush()
+}
+
+// machineSet returns the set of the IPv4 addresses of the cluster's machines, in the table of NATBridge.
+func machineSet() *nftables.Set {
+	table := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: NATBridge}
+	return &nftables.Set{Table: table, Name: "machines", KeyType: nftables.TypeIPAddr}
+}
+
+// guardMachines fills machineSet with the peers of the tunnels and with the servers. old is as in apply.
+// Only a comparison with the kernel looks for other servers, because it may have to resolve their names.
+func (d *dataplane) guardMachines(old, p *plan) error {
+	if !d.cfg.NAT.IsValid() {
+		return nil
+	}
+	if old == nil {
+		d.findServers()
+	}
+	machines := append([]netip.Addr{}, p.filters.peers...)
+	for _, addrs := range d.servers { // order-free
+		machines = append(machines, addrs...)
+	}
+	machines = slices.DeleteFunc(machines, func(a netip.Addr) bool { return !a.Is4() })
+	slices.SortFunc(machines, netip.Addr.Compare)
+	machines = slices.Compact(machines)
+	known := d.machines != nil && (old != nil || d.filters.untouched())
+	if known && slices.Equal(machines, d.machines) {
+		return nil
+	}
+	d.machines = nil
+	err := d.filters.commit(func(c *nftables.Conn) error {
+		c.FlushSet(machineSet())
+		return changeKeys(&transaction{Conn: c}, machineSet(), nil, machines, netip.Addr.AsSlice)
+	})
+	if err != nil {
+		return fmt.Errorf("close the ports of the cluster's machines to %s: %w", NATBridge, err)
+	}
+	d.machines = machines
+	return nil
+}
+
+// lookupTimeout limits the time for which the names of the servers hold up a comparison.
+const lookupTimeout = 2 * time.Second
+
+// findServers updates d.servers. A name that cannot be resolved keeps its last addresses.
+func (d *dataplane) findServers() {
+	if d.cfg.Servers == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	found := map[string][]netip.Addr{}
+	for _, server := range d.cfg.Servers() {
+		name, _, _ := net.SplitHostPort(server)
+		addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", name) // an address needs no query
+		if err != nil {
+			addrs = d.servers[name]
+		}
+		for i := range addrs {
+			addrs[i] = addrs[i].Unmap()
+		}
+		found[name] = addrs
+	}
+	d.servers = found
 }
 
 // isNATBridge compares the device at which a packet arrives or leaves with NATBridge.
@@ -99,9 +172,9 @@ const nfsPort = 2049
 // cluster. Such packets would arrive with the address of this host, which hosts and firewalls trust.
 //
 // The agent does not know every address of every machine, so a single port is closed at all
-// destinations. Services on the internet use ports within the ranges, so a range is closed only in
-// the nearby networks, or everywhere if nearby is nil.
-func guardCluster(ports []Ports, nearby []netip.Prefix) (rules [][]expr.Any) {
+// destinations. Services on the internet use ports within the ranges, so a range is closed only at
+// the destinations that match one of cluster, or everywhere if cluster is nil.
+func guardCluster(ports []Ports, cluster [][]expr.Any) (rules [][]expr.Any) {
 	const tcpFlags, syn, ack = 13, 0x02, 0x10
 	fromBridge := isNATBridge(expr.MetaKeyIIFNAME, expr.CmpOpEq)
 	rules = append(rules, slices.Concat(fromBridge, isVXLAN(), then(expr.VerdictDrop)))
@@ -119,13 +192,13 @@ func guardCluster(ports []Ports, nearby []netip.Prefix) (rules [][]expr.Any) {
 			m.protocol = protoTCP
 			opens = masked(expr.PayloadBaseTransportHeader, tcpFlags, []byte{syn | ack}, []byte{syn})
 		}
-		destinations := nearby
-		if p.First == p.Last || nearby == nil {
-			destinations = []netip.Prefix{{}}
+		destinations := cluster
+		if p.First == p.Last || cluster == nil {
+			destinations = [][]expr.Any{nil}
 		}
 		for _, to := range destinations {
-			rules = append(rules, slices.Concat(fromBridge, m.transportExpressions(), opens,
-				within(expr.PayloadBaseNetworkHeader, 16, to), then(expr.VerdictDrop)))
+			rule := slices.Concat(fromBridge, m.transportExpressions(), opens, to, then(expr.VerdictDrop))
+			rules = append(rules, rule)
 		}
 	}
 	return rules

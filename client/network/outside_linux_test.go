@@ -155,3 +155,53 @@ func TestClusterPortsAreClosedBehindNAT(t *testing.T) {
 		return err
 	}), "timeout")
 }
+
+// The ranges are closed at servers and peers with public addresses in other subnets, while they are
+// machines of the cluster.
+func TestRangesAreClosedAtDistantMachines(t *testing.T) {
+	t.Parallel()
+	const volume = 20001
+	l := newLab(t, 1)
+	h, outside := l.hosts[0], l.newWorld()
+	var servers []string
+	h.cfg.Servers = func() []string { return servers }
+	n := l.network(networks.Network{}, "10.0.0.0/24")
+	l.gatewayHost(l.router(h.useNAT(Ports{true, 20000, 24999}), n), h)
+	port := l.port(h, n, nil)
+	l.apply()
+	g := h.boot(port)
+	require.NoError(t, h.space.RouteAdd(&netlink.Route{Gw: outside.address.AsSlice()}))
+	outside.listen(l, volume)
+	outside.listen(l, 80)
+	requireClosed := func(why string) {
+		g.connect(l, outside.beyond, 80)
+		h.space.connect(l, outside.beyond, volume)
+		require.Nil(t, g.dial(l, outside.beyond, volume, 300*time.Millisecond), why)
+	}
+	g.connect(l, outside.beyond, volume)
+
+	servers = []string{"[2001:db8::1]:4747", netip.AddrPortFrom(outside.beyond, 4747).String()}
+	require.NoError(t, h.agent.Check())
+	requireClosed("a server")
+	servers = append(servers, "localhost:4747")
+	require.NoError(t, h.agent.Check())
+	require.Contains(t, h.agent.plane.machines, netip.MustParseAddr("127.0.0.1"), "a server with a name")
+	before := generation(h.space.ns)
+	require.NoError(t, h.agent.Check())
+	require.Equal(t, before+1, generation(h.space.ns), "a comparison loads only the fences again")
+	require.NoError(t, deleteTables(h.space.ns, NATBridge))
+	require.NoError(t, h.agent.Check())
+	requireClosed("after another program has deleted the table")
+	h.restart(func(*Config) {})
+	requireClosed("before the first view")
+	servers = nil
+	l.apply()
+	g.connect(l, outside.beyond, volume)
+
+	view := networks.ViewOf(l.read(), h.id)
+	view.Network(n).Peers = []netip.Addr{outside.beyond}
+	require.NoError(t, h.agent.Apply(view))
+	requireClosed("a peer")
+	l.apply()
+	g.connect(l, outside.beyond, volume)
+}

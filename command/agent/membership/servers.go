@@ -18,6 +18,13 @@ func (m *Member) Servers() []string {
 	return selectServers(known, answered, m.Gossiped())
 }
 
+// AllServers returns the RPC addresses of the other servers that a server or gossip has named, alive or
+// not. An address can occur twice.
+func (m *Member) AllServers() []string {
+	known, _ := m.known()
+	return append(known, m.Gossiped()...)
+}
+
 func selectServers(known []string, answered string, gossiped []string) []string {
 	if len(known) == 0 {
 		return gossiped

@@ -369,7 +369,9 @@ func (a *agent) newServer() error {
 	if cfg.Fences, err = fenceDevices(s.Fences); err != nil {
 		return err
 	}
-	a.addDuties(&cfg)
+	if err := a.addDuties(&cfg); err != nil {
+		return err
+	}
 	a.keepJobs(&cfg)
 	a.keepHosts(&cfg)
 	a.keepBackups(&cfg)

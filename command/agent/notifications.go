@@ -63,12 +63,17 @@ func (a *agent) newAuditor() *notification.Auditor {
 }
 
 // addDuties adds the duties of the leader that the core does not know.
-func (a *agent) addDuties(cfg *cluster.Config) {
+func (a *agent) addDuties(cfg *cluster.Config) error {
 	cfg.VolumeUsageInterval = a.config.Server.Notifications.VolumeUsageInterval
-	if a.config.Server.Identity.Keystone.AuthURL == "" {
-		revoke := func(ctx context.Context, l cluster.Lead) { authority.KeepRevoking(ctx, l) }
-		cfg.Duties = append(cfg.Duties, backgroundDuty("client-certificates", revoke))
+	revoke := func(ctx context.Context, l cluster.Lead) { authority.KeepRevoking(ctx, l) }
+	if k := &a.config.Server.Identity.Keystone; k.AuthURL != "" {
+		external, err := k.Authenticator(a.logger.Named("keystone"))
+		if err != nil {
+			return err
+		}
+		revoke = func(ctx context.Context, l cluster.Lead) { authority.KeepAsking(ctx, l, external) }
 	}
+	cfg.Duties = append(cfg.Duties, backgroundDuty("client-certificates", revoke))
 	if a.notifications = a.newNotifications(); a.notifications != nil {
 		cfg.Duties = append(cfg.Duties, cluster.Duty{
 			Name: "notifications", Start: func(ctx context.Context, l cluster.Lead) (func(), error) {
@@ -82,4 +87,5 @@ func (a *agent) addDuties(cfg *cluster.Config) {
 				return auditor.Start(ctx, l), nil
 			}})
 	}
+	return nil
 }

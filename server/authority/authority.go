@@ -110,7 +110,7 @@ func Issue(ctx context.Context, core nomadlike.Core, c policy.Caller,
 	}
 	template.SerialNumber, template.Subject.Organization = serial(id), []string{string(c.ProjectID)}
 	issued, err := fsm.Retry(ctx, core, func(r state.Reader) (*authorities.Certificate, error) {
-		holder, err := holderOf(r, c, req.User)
+		holder, err := holderOf(ctx, r, c, req)
 		if err != nil {
 			return nil, err
 		}

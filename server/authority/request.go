@@ -25,6 +25,7 @@ type Request struct {
 	Usage     authorities.Usage // "" is authorities.Client
 	Days      int               // 0 is a year
 	User      string            // name or id of its holder; "" is the caller
+	Keystone  Keystone          // knows User; nil with the built-in Identity service
 	PublicKey crypto.PublicKey
 	// DNSNames and Addresses are the alternative names. Those of a server also get Name.
 	DNSNames  []string

@@ -18,7 +18,7 @@ var issueSchema = schema.Must(`{"title": "IssueRequest",
 	"user": {"type": "string"}}}`)
 
 // authorityRoutes work on the token's project.
-func authorityRoutes() []httpapi.Route {
+func (s *service) authorityRoutes() []httpapi.Route {
 	const all, one = "/ca/certificates", "/ca/certificates/{id}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Path: "/ca", Rule: authority.RuleShow, Query: noQuery, Handler: showAuthority,
@@ -35,7 +35,7 @@ func authorityRoutes() []httpapi.Route {
 		{Method: http.MethodGet, Path: one, Rule: authority.RuleShow, Query: noQuery, Handler: showIssued,
 			Doc: doc("getIssuedCertificate", "Show a certificate of the CA", api.IssuedCertificate{})},
 		{Method: http.MethodPost, Path: all, Rule: authority.RuleIssue, Query: noQuery, Body: issueSchema,
-			Status: http.StatusCreated, Handler: issue,
+			Status: http.StatusCreated, Handler: s.issue,
 			Doc: doc("issueCertificate", "Sign a request with the project's CA", api.IssuedCertificate{})},
 		{Method: http.MethodPut, Path: one + "/revoke", Rule: authority.RuleRevoke, Query: noQuery,
 			Status: http.StatusNoContent,
@@ -71,7 +71,7 @@ func showIssued(r *httpapi.Request) (any, error) {
 	return viewIssued(c), nil
 }
 
-func issue(r *httpapi.Request) (any, error) {
+func (s *service) issue(r *httpapi.Request) (any, error) {
 	var in api.IssueRequest
 	if err := body.Unmarshal(r.Body, &in); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
@@ -82,6 +82,7 @@ func issue(r *httpapi.Request) (any, error) {
 	}
 	req.Name, req.Usage, req.Days = cmp.Or(in.Name, req.Name), authorities.Usage(in.Usage), in.Days
 	req.User = in.User
+	req.Keystone, _ = s.opts.Auth.(authority.Keystone)
 	c, _, err := authority.Issue(r.Context(), r.Core, r.Caller, req)
 	if err != nil {
 		return nil, err

@@ -110,7 +110,7 @@ func Services(o Options) []*httpapi.Service {
 	s := &service{opts: o, network: network.New(nil, network.Options{})}
 	native := newService("/v1", slices.Concat(s.serverRoutes(), s.hostRoutes(), s.instanceRoutes(), s.cloudRoutes(),
 		s.metricsRoutes(), openAPIRoutes(), s.drainRoutes(), s.rebalanceRoutes(), s.jobRoutes(), usageRoutes(),
-		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), authorityRoutes(),
+		s.providerRuleRoutes(), certificateRoutes(), dnsRoutes(), s.pingRoutes(), awsRoutes(), s.authorityRoutes(),
 		s.repairRoutes(), s.failoverRoutes(), s.guestAgentRoutes(), s.vpnRoutes(), s.imageCopyRoutes(),
 		s.bucketRoutes(), s.imageFileRoutes(),
 		s.rolloutRoutes(), s.inventoryRoutes(), s.secretRoutes(), s.backupRoutes(), s.backupPolicyRoutes(),

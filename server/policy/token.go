@@ -30,6 +30,8 @@ type Token struct {
 	TrustID             string // "" unless the token comes from a trust
 	ApplicationCredID   string // "" unless the token comes from an application credential
 	ApplicationCredFree bool   // the application credential is unrestricted
+	// TrustorID is set for the trusts of an external Keystone, which are not in the state.
+	TrustorID structs.UserID
 	// Confined marks the token that a job sends to external services. It has no role that ReachesBeyondProject,
 	// and gives no other token or credential.
 	Confined bool

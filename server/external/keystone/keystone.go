@@ -66,6 +66,7 @@ type Authenticator struct {
 	inFlight singleflight.Group
 	slots    *semaphore.Weighted
 	session  session
+	system   session // for a service user who may read users only with a role on the system
 }
 
 // New returns an authenticator. It does not connect yet, so the agent can start while Keystone is
@@ -87,6 +88,7 @@ func New(c Config) *Authenticator {
 	trusted, _ := lru.New[string, string](cacheSize)
 	a := &Authenticator{cfg: c, cache: cache, trusted: trusted, slots: semaphore.NewWeighted(maxRequests)}
 	a.session.cfg = &a.cfg
+	a.system.cfg, a.system.onSystem = &a.cfg, true
 	return a
 }
 

@@ -2,6 +2,7 @@ package keystone
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -13,9 +14,12 @@ import (
 	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
+var errLogin = errors.New("log in")
+
 // session is the login of the service user. It is renewed when Keystone rejects it.
 type session struct {
-	cfg *Config
+	cfg      *Config
+	onSystem bool // its scope is the system, and not the configured project
 
 	mu  sync.Mutex
 	own *gophercloud.ServiceClient // nil before the first login and after a rejected one; guarded by mu
@@ -33,16 +37,20 @@ func (s *session) client(ctx context.Context) (*gophercloud.ServiceClient, error
 	if err != nil {
 		return nil, err
 	}
-	err = openstack.AuthenticateV3(ctx, provider, new(s.cfg.options()), gophercloud.EndpointOpts{})
+	login := s.cfg.options()
+	if s.onSystem {
+		login.Scope = &gophercloud.AuthScope{System: true}
+	}
+	err = openstack.AuthenticateV3(ctx, provider, &login, gophercloud.EndpointOpts{})
 	if err != nil {
 		// Without the status: a 404 of the login must not pass for an unknown token.
-		return nil, fmt.Errorf("log in: %s", serviceuser.Reason(err))
+		return nil, fmt.Errorf("%w: %s", errLogin, serviceuser.Reason(err))
 	}
 	own, err := openstack.NewIdentityV3(provider, gophercloud.EndpointOpts{}) // the endpoint of the login
 	if err != nil {
 		return nil, err
 	}
-	// validate renews the login itself. The library would also do so when the 401 is about the
+	// do renews the login itself. The library would also do so when the 401 is about the
 	// token under validation.
 	provider.ReauthFunc = nil
 	// Keystone omits a token's access rules without this header, and we could not enforce them.
@@ -65,20 +73,25 @@ func (s *session) drop(c *gophercloud.ServiceClient) {
 	}
 }
 
-// validate asks Keystone about a token. If the login has expired, it logs in again and retries
-// once.
+// validate asks Keystone about a token.
 func (s *session) validate(ctx context.Context, text string) (*validated, error) {
+	out := new(validated)
+	err := s.do(ctx, func(c *gophercloud.ServiceClient) error { return tokens.Get(ctx, c, text).ExtractInto(out) })
+	return out, err
+}
+
+// do sends a request. If the login has expired, it logs in again and retries once.
+func (s *session) do(ctx context.Context, request func(*gophercloud.ServiceClient) error) error {
 	for again := false; ; again = true {
 		c, err := s.client(ctx)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		out := new(validated)
-		err = tokens.Get(ctx, c, text).ExtractInto(out)
+		err = request(c)
 		if gophercloud.ResponseCodeIs(err, http.StatusUnauthorized) && !again {
 			s.drop(c)
 			continue
 		}
-		return out, err
+		return err
 	}
 }

@@ -24,8 +24,11 @@ type validated struct {
 	Domain    *named          `json:"domain"`
 	System    map[string]bool `json:"system"`
 	Roles     []named         `json:"roles"`
-	Trust     *named          `json:"OS-TRUST:trust"`
-	AppCred   *struct {
+	Trust     *struct {
+		ID      string `json:"id"`
+		Trustor named  `json:"trustor_user"`
+	} `json:"OS-TRUST:trust"`
+	AppCred *struct {
 		ID          string `json:"id"`
 		Restricted  bool   `json:"restricted"`
 		AccessRules []struct {
@@ -69,7 +72,7 @@ func (v *validated) token() (*policy.Token, error) {
 		t.Roles, t.RoleIDs = append(t.Roles, x.Name), append(t.RoleIDs, structs.RoleID(x.ID))
 	}
 	if v.Trust != nil {
-		t.TrustID = v.Trust.ID
+		t.TrustID, t.TrustorID = v.Trust.ID, structs.UserID(v.Trust.Trustor.ID)
 	}
 	if v.AppCred != nil {
 		t.ApplicationCredID, t.ApplicationCredFree = v.AppCred.ID, !v.AppCred.Restricted

@@ -17,6 +17,7 @@
 //
 // The guard compares the wall clock with the monotonic clock, and at its start with the last time that it has
 // recorded. A difference of more than MaxStep begins a hold. A long outage looks the same, and also begins one.
+// A new server compares its clock with those of the others instead, or with the date of the state that it restores.
 // The hold ends when the clock is set right, when a server without a hold shows the same time, when an operator
 // accepts the time, or when the hold has lasted as long as the step was large.
 package clock
@@ -175,6 +176,16 @@ func (g *Guard) Accept() {
 	g.trust(g.Now())
 }
 
+// Resume continues from last, as after an outage since then. It is for a server that takes over a state
+// from that time, which its own clock has not seen.
+func (g *Guard) Resume(last time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.Now().Sub(last).Abs() > MaxStep {
+		g.trust(last)
+	}
+}
+
 // Compare takes the answers that the other servers have just given, of which it reads Now, Step and
 // Witness. offset is how far this clock is ahead of their majority.
 func (g *Guard) Compare(others []Status, offset time.Duration) {
@@ -184,16 +195,15 @@ func (g *Guard) Compare(others []Status, offset time.Duration) {
 	g.offset = offset
 	for _, other := range others {
 		// This also fails if the clock has jumped since the answer.
-		if now.Sub(other.Now).Abs() > MaxOffset {
-			continue
-		}
-		if other.Witness {
+		agrees := now.Sub(other.Now).Abs() <= MaxOffset
+		if agrees && other.Witness {
 			g.trust(now)
 			return
 		}
-		// A new server with the same wrong clock must not end the hold of the others.
-		if g.novice && other.Step != 0 {
-			g.good, g.goodAt = now.Add(-other.Step), time.Now()
+		// A new server takes the good time of the others. So its wrong clock does not end their hold, and is
+		// not trusted when they have left or new servers outnumber them.
+		if g.novice && (other.Witness || other.Step != 0) {
+			g.good, g.goodAt = other.Now.Add(-other.Step), time.Now()
 		}
 	}
 	g.novice = g.novice && offset.Abs() > MaxOffset

@@ -134,3 +134,21 @@ func TestHoldOfShortAges(t *testing.T) {
 		}
 	})
 }
+
+func TestNewServerTakesTheTimeOfTheOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		old := New(nil, "")
+		old.Accept()
+		m := machine{skew: 40 * day}
+		a, b := New(m.now, ""), New(m.now, "")
+		a.Compare([]Status{old.Status(), b.Status()}, 0)
+		b.Compare([]Status{a.Status(), old.Status()}, 0)
+		a.Compare([]Status{b.Status()}, 0)
+		require.Equal(t, 40*day, a.Status().Step, "the new servers are the majority, and the old one has left")
+		require.False(t, trusted(b))
+		m.skew = 0
+		require.True(t, trusted(a))
+		require.True(t, trusted(b))
+	})
+}

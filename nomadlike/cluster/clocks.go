@@ -83,6 +83,9 @@ func (s *Server) compareClocks(all []nomadlike.PeerStatus) {
 	}
 	was, offset := s.clockError() != nil, clockOffset(all)
 	s.clock.Compare(others, offset)
+	if s.clock.Status().Step != 0 {
+		_ = s.clock.Record() // a new server has recorded its own time at its start; recordClock reports errors
+	}
 	if wrong := s.clockError() != nil; wrong && !was {
 		s.logger.Error("the clock of this server differs from the others", "ahead", offset.Round(time.Second))
 	} else if was && !wrong {

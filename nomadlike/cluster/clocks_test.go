@@ -145,3 +145,16 @@ func TestTokenKeyFromTheFutureStopsNoRotation(t *testing.T) {
 	require.NotNil(t, req)
 	require.Empty(t, req.Drop)
 }
+
+func TestJoinedServerKeepsItsHoldAfterRestart(t *testing.T) {
+	t.Parallel()
+	cfg := Config{ID: "new", DataDir: t.TempDir(), WallClock: func() time.Time { return time.Now().Add(wrongBy) }}
+	s := &Server{logger: hclog.NewNullLogger(), cfg: cfg, clock: newClock(cfg)}
+	require.NoError(t, s.clock.Record())
+	s.compareClocks([]nomadlike.PeerStatus{
+		{Peer: nomadlike.Peer{ID: "new", Leader: true}, Answer: &structs.ServerIdentity{Clock: s.wallTime()}},
+		{Answer: &structs.ServerIdentity{Clock: now(), ClockWitness: true}, ClockAhead: -wrongBy}})
+	require.NoError(t, s.clockError(), "the leader's clock wins a tie")
+	require.InDelta(t, wrongBy, s.clock.Status().Step, float64(clock.MaxStep))
+	require.InDelta(t, wrongBy, newClock(cfg).Status().Step, float64(clock.MaxStep))
+}

@@ -12,8 +12,12 @@ func (s *service) restoreCloud(r *httpapi.Request) (any, error) {
 	if err := body.Unmarshal(r.Body, &req); err != nil {
 		return nil, httpapi.BadRequest("invalid request: %v", err)
 	}
-	check := func(info *backup.Info, saved []byte) error { return checkRestore(r, info, saved) }
-	keep := func() (string, error) { return s.keepPresentState(r) }
+	var checked *backup.Info
+	check := func(info *backup.Info, saved []byte) error {
+		checked = info
+		return checkRestore(r, info, saved)
+	}
+	keep := func() (string, error) { return s.prepareRestore(r, checked) }
 	return s.opts.Backups.RestoreCloud(r.Context(), &req, check, keep)
 }
 

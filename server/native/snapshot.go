@@ -74,7 +74,7 @@ func (s *service) restoreFile(r *httpapi.Request, data []byte, passphrase string
 	if err := checkRestore(r, &f.Info, content.State); err != nil {
 		return nil, err
 	}
-	kept, err := s.keepPresentState(r)
+	kept, err := s.prepareRestore(r, &f.Info)
 	if err != nil {
 		return nil, err
 	}
@@ -82,9 +82,9 @@ func (s *service) restoreFile(r *httpapi.Request, data []byte, passphrase string
 	return api.StateRestore{Index: index, KeptState: kept}, err
 }
 
-// keepPresentState is the last step before a restore. It returns the id of the kept state, or "" if the request
-// accepts that there is none.
-func (s *service) keepPresentState(r *httpapi.Request) (string, error) {
+// prepareRestore is the last step before a restore. It keeps the present state and returns its id, or "" if the
+// request accepts that there is none.
+func (s *service) prepareRestore(r *httpapi.Request, f *backup.Info) (string, error) {
 	if err := r.Reauthenticate(); err != nil {
 		return "", err
 	}
@@ -93,7 +93,13 @@ func (s *service) keepPresentState(r *httpapi.Request) (string, error) {
 		return "", httpapi.Statusf(http.StatusConflict, "The servers cannot keep the present state (%v), so the restore "+
 			"could not be undone: save it with `kilonova operator snapshot save`, and give -allow-no-return.", err)
 	}
-	return id, nil
+	if f.ClusterID == settings.GetClusterSettings(r.Core.Stale()).ClusterID {
+		return id, nil
+	}
+	// This server has not run since the backup was saved, so a wrong clock looks like an old backup.
+	wall := r.Core.WallClock()
+	wall.Resume(f.SavedAt)
+	return id, wall.Record()
 }
 
 // checkRestore protects a cluster that is in use from a wrong file or address. The refusal names each risk with

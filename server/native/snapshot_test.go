@@ -11,10 +11,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kilonova-cloud/kilonova/internal/clock"
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 )
 
 func TestSnapshot(t *testing.T) {
@@ -89,4 +92,34 @@ func TestRestoreKeepsThePresentState(t *testing.T) {
 	require.Equal(t, 409, send(http.MethodPut, "snapshot", old))
 	require.NotNil(t, instances.GetInstance(w.core.Stale(), id))
 	require.Equal(t, 200, send(http.MethodPut, "snapshot?allow_no_return=true", old))
+}
+
+func TestRestoreOntoNewMachineChecksTheClock(t *testing.T) {
+	t.Parallel()
+	const path, wrongBy = "/operator/snapshot", 40 * 24 * time.Hour
+	w := newWorld(t)
+	blobs, err := blob.Open(t.TempDir(), nil)
+	require.NoError(t, err)
+	w.core.BlobStore = blob.Single{Store: blobs}
+	_, saved, _ := w.get(path, "admin")
+	// stepAfter restores on a server of a cluster, and returns the step that it sees after a restart.
+	stepAfter := func(cluster string, ahead time.Duration) time.Duration {
+		w.core.Write(func(tx *state.Txn) {
+			own := *settings.GetClusterSettings(tx)
+			own.ClusterID = cluster
+			settings.PutClusterSettings(tx, &own)
+		})
+		wall, file := func() time.Time { return time.Now().Add(ahead) }, filepath.Join(t.TempDir(), clock.File)
+		w.core.Guard = clock.New(wall, file)
+		require.NoError(t, w.core.Guard.Record())
+		require.Equal(t, 200, w.request(t.Context(), http.MethodPut, path, "admin", saved).StatusCode)
+		step := clock.New(wall, file).Status().Step
+		_, trusted := w.core.Guard.Trusted()
+		require.Equal(t, step == 0, trusted)
+		return step
+	}
+	require.Zero(t, stepAfter(settings.GetClusterSettings(w.core.Stale()).ClusterID, wrongBy),
+		"the cluster has seen the time pass since its own backup")
+	require.Zero(t, stepAfter("new", 0))
+	require.InDelta(t, wrongBy, stepAfter("new", wrongBy), float64(clock.MaxStep))
 }

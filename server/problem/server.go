@@ -117,7 +117,8 @@ func describeSpace(name string, space diskspace.Space, short bool) string {
 
 func describeStep(name string, s *structs.ServerIdentity) string {
 	step := s.ClockStep.Abs().Round(time.Minute)
-	cause := fmt.Sprintf("has jumped %s ahead, or the server was off for that long", step)
+	cause := fmt.Sprintf("has jumped %s ahead, or the server was off for that long, or has restored a backup "+
+		"of that age", step)
 	if s.ClockStep < 0 {
 		cause = fmt.Sprintf("has jumped %s back", step)
 	}

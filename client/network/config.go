@@ -36,8 +36,8 @@ type Config struct {
 	NAT netip.Prefix
 	// ClusterPorts are closed to instances that leave through NATBridge, as the port of VXLAN is.
 	ClusterPorts []Ports
-	// Servers returns the servers of the cluster as HOST:PORT. It may be nil.
-	Servers func() []string
+	// Machines returns the servers and hosts of the cluster as HOST:PORT. It may be nil.
+	Machines func() []string
 	// Services may be nil.
 	Services Services
 	// TapUser and TapGroup may open the tap devices without being root.

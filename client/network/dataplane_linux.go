@@ -28,7 +28,7 @@ type dataplane struct {
 	filters filters
 	// machines is the content of machineSet; nil if it is unknown.
 	machines []netip.Addr
-	servers  map[string][]netip.Addr // by the hosts in cfg.Servers
+	resolved map[string][]netip.Addr // by the names in cfg.Machines
 	// crossings may be used while a change is applied.
 	crossings *crossings
 	// hasPortFeatures is true once probePortFeatures has passed. Only check uses it.

@@ -95,17 +95,17 @@ func machineSet() *nftables.Set {
 	return &nftables.Set{Table: table, Name: "machines", KeyType: nftables.TypeIPAddr}
 }
 
-// guardMachines fills machineSet with the peers of the tunnels and with the servers. old is as in apply.
-// Only a comparison with the kernel looks for other servers, because it may have to resolve their names.
+// guardMachines fills machineSet with the peers of the tunnels and with cfg.Machines. old is as in apply.
+// Only a comparison with the kernel asks for the latter, because it may have to resolve their names.
 func (d *dataplane) guardMachines(old, p *plan) error {
 	if !d.cfg.NAT.IsValid() {
 		return nil
 	}
 	if old == nil {
-		d.findServers()
+		d.resolveMachines()
 	}
 	machines := append([]netip.Addr{}, p.filters.peers...)
-	for _, addrs := range d.servers { // order-free
+	for _, addrs := range d.resolved { // order-free
 		machines = append(machines, addrs...)
 	}
 	machines = slices.DeleteFunc(machines, func(a netip.Addr) bool { return !a.Is4() })
@@ -127,29 +127,29 @@ func (d *dataplane) guardMachines(old, p *plan) error {
 	return nil
 }
 
-// lookupTimeout limits the time for which the names of the servers hold up a comparison.
+// lookupTimeout limits the time for which the names of machines hold up a comparison.
 const lookupTimeout = 2 * time.Second
 
-// findServers updates d.servers. A name that cannot be resolved keeps its last addresses.
-func (d *dataplane) findServers() {
-	if d.cfg.Servers == nil {
+// resolveMachines updates d.resolved. A name that cannot be resolved keeps its last addresses.
+func (d *dataplane) resolveMachines() {
+	if d.cfg.Machines == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	found := map[string][]netip.Addr{}
-	for _, server := range d.cfg.Servers() {
-		name, _, _ := net.SplitHostPort(server)
+	for _, machine := range d.cfg.Machines() {
+		name, _, _ := net.SplitHostPort(machine)
 		addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", name) // an address needs no query
 		if err != nil {
-			addrs = d.servers[name]
+			addrs = d.resolved[name]
 		}
 		for i := range addrs {
 			addrs[i] = addrs[i].Unmap()
 		}
 		found[name] = addrs
 	}
-	d.servers = found
+	d.resolved = found
 }
 
 // isNATBridge compares the device at which a packet arrives or leaves with NATBridge.

@@ -164,7 +164,7 @@ func TestRangesAreClosedAtDistantMachines(t *testing.T) {
 	l := newLab(t, 1)
 	h, outside := l.hosts[0], l.newWorld()
 	var servers []string
-	h.cfg.Servers = func() []string { return servers }
+	h.cfg.Machines = func() []string { return servers }
 	n := l.network(networks.Network{}, "10.0.0.0/24")
 	l.gatewayHost(l.router(h.useNAT(Ports{true, 20000, 24999}), n), h)
 	port := l.port(h, n, nil)

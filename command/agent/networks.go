@@ -37,7 +37,7 @@ func (a *agent) newNetworkAgent() (*network.Agent, error) {
 	logger := a.logger.Named("network")
 	return network.New(network.Config{Logger: logger, Dir: dir, Tunnel: tunnel, BridgeMappings: c.Network.Bridges(),
 		NAT: c.Network.NAT(), ClusterPorts: firewall.ClusterPorts(a.config), NamespaceDir: a.namespaceDir(),
-		Servers: a.member.AllServers,
+		Machines: a.member.Machines,
 		Services: service.New(service.Config{Logger: logger, VendorData: a.vendorData,
 			// The host exists by the time that the agent builds a network.
 			Guest: func(ctx context.Context, id structs.InstanceID) (*guestdata.Guest, error) {

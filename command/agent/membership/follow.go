@@ -10,16 +10,17 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
-// view is what the server process of a split agent knows about the other servers.
+// view is what the server process of a split agent knows about the other machines.
 type view struct {
 	Known    []string `codec:"known"`
 	Answered string   `codec:"answered"`
 	Gossiped []string `codec:"gossiped"`
+	Machines []string `codec:"machines"`
 }
 
 // rpcView is Member.View.
 func (m *Member) rpcView(context.Context, *structs.Ack) (*view, error) {
-	v := &view{Gossiped: m.Gossiped()}
+	v := &view{Gossiped: m.Gossiped(), Machines: m.Machines()}
 	v.Known, v.Answered = m.known()
 	return v, nil
 }
@@ -65,5 +66,6 @@ func (m *Member) takeView(ctx context.Context, server string) error {
 	}
 	m.servers, m.answered = append(v.Known, server), v.Answered
 	m.heard = append(v.Gossiped, server)
+	m.machines = v.Machines
 	return nil
 }

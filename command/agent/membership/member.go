@@ -58,6 +58,7 @@ type Member struct {
 	servers  []string // RPC addresses that a server has named
 	answered string   // the server that answered last
 	heard    []string // the result of Gossiped with Follow
+	machines []string // the result of Machines with Follow
 
 	olderRing keyring // from the last answer, if that was older than ring; only Run uses it
 }

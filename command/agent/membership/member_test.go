@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 )
 
 func TestForgedGossipAddsAndHidesNoServer(t *testing.T) {
@@ -16,6 +18,25 @@ func TestForgedGossipAddsAndHidesNoServer(t *testing.T) {
 		require.Equal(t, strings.Fields(want), selectServers([]string{"a", "b", "c"}, "b", strings.Fields(gossiped)))
 	}
 	require.Equal(t, []string{"old"}, selectServers(nil, "", []string{"old"}), "before any server has answered")
+}
+
+func TestMachinesHaveTheHostsOfTheGossipPool(t *testing.T) {
+	t.Parallel()
+	start := func(name string) *gossip.Pool {
+		p, err := gossip.New(gossip.Config{NodeName: name, BindAddr: "127.0.0.1:0", Tags: gossip.Tags{Role: "client"},
+			Logger: hclog.NewNullLogger()})
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = p.Close() })
+		return p
+	}
+	own, other := start("own"), start("other")
+	_, err := own.Join([]string{other.Addr()})
+	require.NoError(t, err)
+	m, err := New(Config{Dir: Dir(t.TempDir())})
+	require.NoError(t, err)
+	require.NoError(t, m.learn("server:4747", []string{"server:4747"}))
+	m.gossip.Store(own)
+	require.ElementsMatch(t, []string{"server:4747", own.Addr(), other.Addr()}, m.Machines())
 }
 
 func TestClientKeepsServersAndKeyring(t *testing.T) {

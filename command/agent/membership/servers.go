@@ -18,11 +18,20 @@ func (m *Member) Servers() []string {
 	return selectServers(known, answered, m.Gossiped())
 }
 
-// AllServers returns the RPC addresses of the other servers that a server or gossip has named, alive or
-// not. An address can occur twice.
-func (m *Member) AllServers() []string {
-	known, _ := m.known()
-	return append(known, m.Gossiped()...)
+// Machines returns the known servers and all members of the gossip pool as HOST:PORT, alive or not. A machine can
+// occur twice.
+func (m *Member) Machines() []string {
+	all, _ := m.known()
+	g := m.gossip.Load()
+	if g == nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return append(all, m.machines...)
+	}
+	for _, member := range g.Members() {
+		all = append(all, member.Addr)
+	}
+	return all
 }
 
 func selectServers(known []string, answered string, gossiped []string) []string {

@@ -16,7 +16,7 @@ func (a *agent) useCinder(cfg *cluster.Config) (err error) {
 	if c.Endpoint == "" {
 		return nil
 	}
-	if a.cinder, err = c.Client(a.logger.Named("cinder")); err != nil {
+	if a.cinder, err = c.Client(a.currentState, a.logger.Named("cinder")); err != nil {
 		return err
 	}
 	cfg.ConnectVolume = a.cinder.Connect

@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/command/agent/config"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/cluster"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/glance"
 	"github.com/kilonova-cloud/kilonova/server/image"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
@@ -48,13 +49,16 @@ func (a *agent) putBackup(ctx context.Context, sums nomadlike.BlobSums) ([]strin
 	return a.images.Stores.PutBackup(ctx, a.server, sums)
 }
 
+// currentState returns the server's state. The clients of external services are made before the server.
+func (a *agent) currentState() state.Reader { return a.server.Stale() }
+
 // useGlance uses the images of an external Image service, if the configuration names one.
 func (a *agent) useGlance(cfg *cluster.Config) (err error) {
 	g := &a.config.Server.Image
 	if g.Endpoint == "" {
 		return nil
 	}
-	if a.glance, err = g.Client(a.logger.Named("glance")); err != nil {
+	if a.glance, err = g.Client(a.currentState, a.logger.Named("glance")); err != nil {
 		return err
 	}
 	cfg.ImageSink = a.glance.Receive

@@ -12,7 +12,7 @@ func (a *agent) useNeutron(cfg *cluster.Config) (err error) {
 	if n.Endpoint == "" {
 		return nil
 	}
-	if a.neutron, err = n.Client(a.logger.Named("neutron")); err != nil {
+	if a.neutron, err = n.Client(a.currentState, a.logger.Named("neutron")); err != nil {
 		return err
 	}
 	cfg.BindPorts = a.neutron.Bind

@@ -7,6 +7,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -52,8 +54,8 @@ func ofTakeOver(rd state.Reader, _ structs.Time) []problem {
 		return nil
 	}
 	return []problem{{key: key{takeOverPending, "", ""}, next: command("operator take-over"),
-		what: "This cloud was restored. Until it is taken over, it makes no backups, and deletes nothing in backup " +
-			"targets, image buckets and shared volume stores"}}
+		what: "This cloud was restored. Until it is taken over, it makes no backups, only reads external services, " +
+			"and deletes nothing in backup targets, image buckets and shared stores"}}
 }
 
 // ofUnknownData has one problem for each place with data that the state does not name.
@@ -88,7 +90,18 @@ func usesOutsideStorage(rd state.Reader) bool {
 	}
 	for img := range images.Images(rd) {
 		inBucket := slices.ContainsFunc(img.StoreIDs(), func(id string) bool { return id != images.StoreServers })
-		if inBucket && !img.External {
+		if inBucket || img.External {
+			return true
+		}
+	}
+	for range volumes.ExternalDisks(rd) {
+		return true
+	}
+	for range networks.ExternalDevicesFrom(rd, "") {
+		return true
+	}
+	for h := range instances.Hosts(rd) {
+		if len(h.PoolTraits()) > 0 {
 			return true
 		}
 	}

@@ -14,7 +14,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike/blob/objectstore"
+	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/moves"
@@ -199,6 +201,15 @@ var causes = map[*Kind]func(*cloud){
 		c.put("backup_writers", &backups.Writer{Waiting: true})
 		c.put("backup_folders", &backups.Folder{})
 	},
+}
+
+func TestTakeOverIsPendingForAnExternalImage(t *testing.T) {
+	t.Parallel()
+	core := coretest.New()
+	core.Write(backups.Restored)
+	require.Empty(t, ofTakeOver(core.Stale(), 0))
+	core.Write(func(tx *state.Txn) { images.PutImage(tx, &images.Image{ID: "i", External: true}) })
+	require.Len(t, ofTakeOver(core.Stale(), 0), 1)
 }
 
 func TestEachKindComesAndGoes(t *testing.T) {

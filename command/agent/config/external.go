@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/kilonova-cloud/kilonova/internal/userinfo"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
@@ -75,11 +76,11 @@ func (g *External) account() serviceuser.Account {
 }
 
 // transport returns the transport to the service, its further endpoints and its Identity service.
-func (g *External) transport(fallbacks ...string) (http.RoundTripper, error) {
+func (g *External) transport(current func() state.Reader, fallbacks ...string) (http.RoundTripper, error) {
 	t, err := trusting(g.CAFile)
 	t = userinfo.Transport(t, g.AuthURL, g.AuthLogin)
 	for _, endpoint := range append([]string{g.Endpoint}, fallbacks...) {
 		t = userinfo.Transport(t, endpoint, g.EndpointLogin)
 	}
-	return t, err
+	return serviceuser.UntilTakeOver(t, current), err
 }

@@ -48,7 +48,7 @@ func TestUserinfoIsSentAndNeverShown(t *testing.T) {
 	image, identity := &conf.Server.Image, &conf.Server.Identity.Keystone
 	require.NotContains(t, fmt.Sprint(conf.Sanitized(), image.Endpoint, image.AuthURL, identity.AuthURL), "s3cret")
 
-	transport, err := image.transport()
+	transport, err := image.transport(nil)
 	require.NoError(t, err)
 	for address, want := range map[string]string{image.Endpoint + "/v2/images": "s3cret:", other.URL: ":"} {
 		response, err := (&http.Client{Transport: transport}).Get(address)
@@ -56,7 +56,7 @@ func TestUserinfoIsSentAndNeverShown(t *testing.T) {
 		require.NoError(t, response.Body.Close())
 		require.Equal(t, want, <-logins)
 	}
-	glance, err := image.Client(hclog.NewNullLogger())
+	glance, err := image.Client(nil, hclog.NewNullLogger())
 	require.NoError(t, err)
 	keystone, err := identity.Authenticator(hclog.NewNullLogger())
 	require.NoError(t, err)

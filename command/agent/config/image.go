@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/internal/s3client"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/glance"
 	"github.com/kilonova-cloud/kilonova/server/image/fetch"
 )
@@ -193,9 +194,9 @@ func (r *resolver) s3Store(b *S3Store) {
 	}
 }
 
-// Client returns a client of the Glance.
-func (i *Image) Client(logger hclog.Logger) (*glance.Client, error) {
-	transport, err := i.transport(i.FallbackEndpoints...)
+// Client returns a client of the Glance. current returns the state, which decides whether it may write.
+func (i *Image) Client(current func() state.Reader, logger hclog.Logger) (*glance.Client, error) {
+	transport, err := i.transport(current, i.FallbackEndpoints...)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 )
 
@@ -81,9 +82,9 @@ func (r *resolver) vlanRanges(n *ServerNetwork) {
 	}
 }
 
-// Client returns a client of the Neutron.
-func (n *ServerNetwork) Client(logger hclog.Logger) (*neutron.Client, error) {
-	transport, err := n.transport()
+// Client returns a client of the Neutron. current returns the state, which decides whether it may write.
+func (n *ServerNetwork) Client(current func() state.Reader, logger hclog.Logger) (*neutron.Client, error) {
+	transport, err := n.transport(current)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/cinder"
 )
 
@@ -37,9 +38,9 @@ func (r *resolver) serverVolume() {
 	}
 }
 
-// Client returns a client of the Cinder.
-func (v *ServerVolume) Client(logger hclog.Logger) (*cinder.Client, error) {
-	transport, err := v.transport()
+// Client returns a client of the Cinder. current returns the state, which decides whether it may write.
+func (v *ServerVolume) Client(current func() state.Reader, logger hclog.Logger) (*cinder.Client, error) {
+	transport, err := v.transport(current)
 	if err != nil {
 		return nil, err
 	}

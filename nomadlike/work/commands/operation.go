@@ -145,6 +145,9 @@ func protectGuests(tx *state.Txn, ins *instances.Instance, t *operation.Table, o
 		return err
 	}
 	if t.FromDown {
+		if err := requireTakeOver(tx, ins); err != nil {
+			return err
+		}
 		op.Args.StayOff = op.Args.StayOff || ins.Incomplete != nil || op.Args.Restore != nil
 		op.Args.KeepDisks = keepsDisks(tx, ins)
 		if id := volumes.UnreachableDisk(tx, ins.ID); id != "" {

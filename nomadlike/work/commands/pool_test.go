@@ -8,6 +8,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
+	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 )
 
 func TestInstanceMovesOnlyToHostsWithItsPool(t *testing.T) {
@@ -28,5 +29,28 @@ func TestInstanceMovesOnlyToHostsWithItsPool(t *testing.T) {
 		r := w.Store.Snapshot()
 		req, _ := scheduler.RequestOf(r, collect(instances.PendingEvaluations(r))[0])
 		require.Equal(t, map[string]string{"trait:CUSTOM_CEPH_POOL_VMS": "required"}, req.ExtraSpecs, kind)
+	}
+}
+
+func TestDisksInCephWaitForTheTakeOver(t *testing.T) {
+	t.Parallel()
+	for _, traits := range [][]string{nil, {"CUSTOM_CEPH_POOL_VMS"}} {
+		w, id := activeInstance(t)
+		w.Write(func(tx *state.Txn) {
+			h := instances.GetHost(tx, firstHost).Copy()
+			h.Traits = traits
+			instances.PutHost(tx, h)
+		})
+		w.restore(t)
+		w.reportGuests(secondHost)
+		w.lose(firstHost)
+		w.forceDown(t, firstHost, true)
+		if traits != nil {
+			_, err := w.start(id, instances.OpEvacuate)
+			require.ErrorContains(t, err, "operator take-over")
+			commit(w, commands.TakeOver, &commands.TakeOverRequest{Since: 1})
+		}
+		_, err := w.start(id, instances.OpEvacuate)
+		require.NoError(t, err)
 	}
 }

@@ -3,6 +3,7 @@ package commands
 import (
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
@@ -26,6 +27,25 @@ func requireReports(tx *state.Txn, ins *instances.Instance, t *operation.Table) 
 	return structs.Errorf(structs.KindConflict, "Cannot '%s' instance %s: the cluster's state was restored, and host "+
 		"%s may have a newer guest of it. An administrator must start that host, or fence it with "+
 		"`kilonova host fence`.", t.Action, ins.ID, h.ID)
+}
+
+// requireTakeOver refuses to evacuate an instance of a restored state whose local disks may be in Ceph. The new host
+// would take a snapshot of them, which can shut out the guest of the real cloud. No other work touches the images of
+// another cloud: a host changes and removes only those that have its own note.
+func requireTakeOver(r state.Reader, ins *instances.Instance) error {
+	if !backups.AwaitsTakeOver(r) || !ins.FromBackup(r) || !ins.HasLocalDisks() {
+		return nil
+	}
+	hosts := []*instances.Host{instances.GetHost(r, ins.HostID)}
+	if hosts[0] == nil { // the deleted host may have had the pool of any other
+		hosts = slices.Collect(instances.Hosts(r))
+	}
+	if !slices.ContainsFunc(hosts, func(h *instances.Host) bool { return h.KeepsDisksOf(ins) }) {
+		return nil
+	}
+	return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: this cloud was restored, and another "+
+		"one may still use its disks in Ceph. If this is the real cloud, an administrator runs "+
+		"`kilonova operator take-over`.", ins.ID)
 }
 
 // postponedStart is an instance that was starting, or that its host stopped at the end of a lease. It

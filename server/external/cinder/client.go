@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/url"
 	"strings"
@@ -102,6 +103,9 @@ func (a *API) call(ctx context.Context, method, path string, in, out any) error 
 		OkCodes: []int{http.StatusOK, http.StatusAccepted, http.StatusNoContent}})
 	if err == nil {
 		return nil
+	}
+	if typed, ok := errors.AsType[*structs.Error](err); ok {
+		return typed // without the URL that the HTTP client has added
 	}
 	if r := serviceuser.RefusalOf(err); r != nil {
 		return refusal(r)

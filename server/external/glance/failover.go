@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
 // failover sends the requests for the first endpoint to the one that has worked last.
@@ -40,6 +42,9 @@ func (f *failover) RoundTrip(r *http.Request) (resp *http.Response, err error) {
 			}
 		}
 		resp, err = f.next.RoundTrip(attempt)
+		if errors.Is(err, serviceuser.ErrAwaitsTakeOver) { // no fault of the endpoint
+			return nil, err
+		}
 		if err == nil && (resp.StatusCode < http.StatusBadGateway || resp.StatusCode > http.StatusGatewayTimeout) ||
 			errors.Is(r.Context().Err(), context.Canceled) {
 			return resp, err

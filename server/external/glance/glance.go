@@ -132,9 +132,8 @@ func (c *Client) failure(err error) error {
 	if err == nil {
 		return nil
 	}
-	var typed *structs.Error
-	if errors.As(err, &typed) {
-		return err
+	if typed, ok := errors.AsType[*structs.Error](err); ok {
+		return typed // without the URL that the HTTP client has added
 	}
 	if refusal := serviceuser.RefusalOf(err); refusal != nil {
 		if refusal.Kind == structs.KindQuota { // Glance's 413 is about the size of the data

@@ -284,9 +284,8 @@ func (c *Client) failure(err error) error {
 	if err == nil {
 		return nil
 	}
-	var typed *structs.Error
-	if errors.As(err, &typed) {
-		return err
+	if typed, ok := errors.AsType[*structs.Error](err); ok {
+		return typed // without the URL that the HTTP client has added
 	}
 	if r := serviceuser.RefusalOf(err); r != nil {
 		return refusal(r)

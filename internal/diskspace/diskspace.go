@@ -2,6 +2,7 @@
 //
 // Everything that users can make a machine store asks Check first, or runs under Guard. The reserve is then left
 // for what cannot be refused: the Raft log, small records, and the growth of the disks of running guests.
+// Guests can use it up, so the writes that a deletion needs have a Spare.
 // TestWritersUseTheReserve in internal/lint lists the writers.
 package diskspace
 

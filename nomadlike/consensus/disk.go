@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -19,7 +20,7 @@ import (
 type disk struct {
 	logger hclog.Logger
 	closed chan struct{}
-	spare  spare
+	spare  diskspace.Spare // the log's own room
 
 	mu sync.Mutex
 	// err and probeErr are the results of Raft's last write and of the last probe, without file names.
@@ -33,7 +34,8 @@ type disk struct {
 }
 
 func newDisk(logger hclog.Logger) *disk {
-	return &disk{logger: logger, closed: make(chan struct{}), pending: map[int]int{}}
+	return &disk{logger: logger, closed: make(chan struct{}), pending: map[int]int{},
+		spare: diskspace.Spare{Max: maxSpareBytes, Step: probeBytes}}
 }
 
 // wrote records the result of a write and returns it. It logs only changes, not every failure.
@@ -44,7 +46,7 @@ func (d *disk) wrote(err error) error {
 
 // write runs a write of Raft, with the spare room if it needs that, and records the result.
 func (d *disk) write(write func() error) error {
-	return d.wrote(d.timed(func() error { return d.spare.use(write) }))
+	return d.wrote(d.timed(func() error { return d.spare.Use(write) }))
 }
 
 // record stores a result in a field of d. It logs without the lock, because the log may be on the
@@ -136,7 +138,7 @@ func (l watchedLogs) StoreLogs(es []*raft.Log) error {
 
 // DeleteRange removes entries, for which both stores need some room.
 func (l watchedLogs) DeleteRange(from, to uint64) error {
-	return l.disk.spare.use(func() error { return l.LogStore.DeleteRange(from, to) })
+	return l.disk.spare.Use(func() error { return l.LogStore.DeleteRange(from, to) })
 }
 
 // watchedStable stores Raft's term and vote. Its writes block until they succeed.

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 )
 
 const (
@@ -86,9 +88,9 @@ func (d *disk) probe(ctx context.Context, dir string) {
 	data := make([]byte, probeBytes)
 	once := func() {
 		d.record(&d.probeErr, d.timed(func() error {
-			d.spare.refill()
+			d.spare.Refill()
 			err := writeProbe(filepath.Join(dir, "probe"), data)
-			if isFull(err) && d.spare.size() >= probeBytes { // the log can still be written
+			if diskspace.IsFull(err) && d.spare.Size() >= probeBytes { // the log can still be written
 				return nil
 			}
 			return err

@@ -146,7 +146,7 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 		disk: newDisk(cfg.Logger.Named("raft")), logger: cfg.Logger, skip: cfg.SkipEntries}
 	n.dataDir, n.closed = cfg.DataDir, sync.OnceValue(n.shutdown)
 	if cfg.DataDir != "" && cfg.Storage == nil {
-		n.disk.spare.path = filepath.Join(cfg.DataDir, "raft", "spare")
+		n.disk.spare.Path = filepath.Join(cfg.DataDir, "raft", "spare")
 	}
 	var err error
 	if n.hasState, err = st.hasState(); err != nil {
@@ -182,7 +182,7 @@ func newNode(cfg Config, m *machine, st stores) (*Node, error) {
 		n.loops.Go(func() { every(ctx, scheduleTick, n.adaptTrailing) })
 	}
 	n.loops.Go(func() { n.disk.watch(ctx, slowWrite+rc.HeartbeatTimeout) })
-	if n.disk.spare.path != "" {
+	if n.disk.spare.Path != "" {
 		n.loops.Go(func() { n.disk.probe(ctx, filepath.Join(cfg.DataDir, "raft")) })
 	}
 	n.batch = newBatcher(n.raft)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/secretfile"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -94,6 +95,7 @@ func (r runState) inUse() bool { return r.Use != "" || len(r.Gateways) > 0 }
 // record is a value that is kept in a file.
 type record[T any] struct {
 	path    string
+	spare   *diskspace.Spare // on the file system of path; may be nil
 	writing sync.Mutex
 	value   atomic.Pointer[T]
 	holds   int // guarded by writing
@@ -143,13 +145,22 @@ func (r *record[T]) update(step func() error, change func(*T)) error {
 	if err := step(); err != nil {
 		return err
 	}
-	if err := secretfile.Install(r.path, after); err != nil {
+	if err := r.write(after); err != nil {
 		return err
 	}
 	if r.value.Swap(value) == nil {
 		return atomicfile.Sync(filepath.Dir(filepath.Dir(r.path))) // the directory is new
 	}
 	return nil
+}
+
+// write also works on a full disk, where a volume must be detached or lose a copy before that frees any space.
+func (r *record[T]) write(text []byte) error {
+	install := func() error { return secretfile.Install(r.path, text) }
+	if r.spare == nil {
+		return install()
+	}
+	return r.spare.Use(install)
 }
 
 // hold keeps removeIf from deleting the directory until release is called.

@@ -70,6 +70,8 @@ type Store struct {
 	cfg      Config
 	guestUID int    // -1 for the agent's user
 	instance string // tells the temporary files of this Store from those of earlier ones
+	// spare is the room of the volumes' records in Dir on a full disk.
+	spare diskspace.Spare
 
 	rebuilds, pulls, merges semaphore
 	directIO                func() bool
@@ -119,6 +121,8 @@ func New(cfg Config) (*Store, error) {
 	if err := s.makeDirs(); err != nil {
 		return nil, err
 	}
+	s.spare = diskspace.Spare{Path: filepath.Join(s.cfg.Dir, ".spare"), Max: mib, Step: 4 << 10}
+	s.spare.Refill()
 	s.step = func() error { return nil }
 	s.space = func() (diskspace.Space, error) { return diskspace.Measure(s.cfg.Dir) }
 	s.directIO = sync.OnceValue(func() bool { return supportsDirectIO(s.cfg.Dir) })
@@ -175,6 +179,7 @@ func (s *Store) Info(context.Context) (*volumes.StoreInfo, error) {
 	if err := qsd.NeedPrograms(); err != nil {
 		return nil, err
 	}
+	s.spare.Refill() // the agent calls Info regularly
 	total, free, err := diskspace.Of(s.cfg.Dir)
 	if err != nil {
 		return nil, volume.Classify(err)

@@ -67,6 +67,7 @@ func newVolume(s *Store, id structs.VolumeID) *vol {
 		dir: filepath.Join(s.cfg.Dir, string(id)), runDir: filepath.Join(s.cfg.RunDir, string(id)),
 		front: make(semaphore, 1), files: make(semaphore, 1), pulling: make(semaphore, 1)}
 	v.state.path, v.run.path = filepath.Join(v.dir, stateFile), filepath.Join(v.runDir, runFile)
+	v.state.spare = &s.spare
 	v.epoch, v.endEpoch = context.WithCancel(context.Background())
 	v.endCheck = func() {}
 	v.frontWorker = v.newWorker("serve guests", 2, v.tendFront)

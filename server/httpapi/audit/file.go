@@ -1,12 +1,22 @@
 package audit
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+)
+
+const (
+	// spareBytes is the room of each file on a full disk. It holds about 2,000 records.
+	spareBytes = 1 << 20
+	// spareStep is one block, so that little is left for others to take.
+	spareStep = 4 << 10
 )
 
 // file appends to path. When that is full it becomes path.1, path.1 becomes path.2, and so on.
@@ -14,12 +24,22 @@ type file struct {
 	path     string
 	maxBytes int64
 	keep     int
+	spare    diskspace.Spare
+	// dropped gets the number of old records that were deleted for the reserve. If it is nil, none are.
+	dropped func(records int)
 
 	mu     sync.Mutex
 	out    *os.File    // nil while the file cannot be opened
 	info   fs.FileInfo // of out
 	size   int64
 	closed bool
+	// ceiling limits the bytes of all files while the disk is at its reserve. Otherwise it is 0.
+	ceiling int64
+}
+
+func newFile(dir, name string, maxBytes int64, keep int) *file {
+	return &file{path: filepath.Join(dir, name), maxBytes: maxBytes, keep: keep,
+		spare: diskspace.Spare{Path: filepath.Join(dir, "."+name+".spare"), Max: spareBytes, Step: spareStep}}
 }
 
 func (f *file) write(line []byte) error {
@@ -28,6 +48,63 @@ func (f *file) write(line []byte) error {
 	if f.closed {
 		return os.ErrClosed
 	}
+	if f.dropped != nil {
+		f.keepReserve(int64(len(line)))
+	}
+	f.spare.Refill()
+	return f.spare.Use(func() error { return f.append(line) })
+}
+
+// keepReserve lets the files grow into the disk's reserve by a 32nd of it. From then on the oldest file makes room
+// for new records, sooner than the rotation would delete it.
+func (f *file) keepReserve(bytes int64) {
+	space, err := diskspace.Measure(filepath.Dir(f.path))
+	if err != nil || space.Check(bytes, 0) == nil {
+		f.ceiling = 0
+		return
+	}
+	share := space.Reserve() / 32
+	oldBytes, oldest := f.rotated()
+	if f.ceiling == 0 {
+		f.ceiling = oldBytes + f.size + share
+	}
+	switch {
+	case oldest != "" && oldBytes+f.size+bytes > f.ceiling:
+		records := countLines(oldest)
+		if err := os.Remove(oldest); err == nil {
+			f.dropped(records)
+		}
+	case oldest == "" && f.out != nil && f.size > f.ceiling-share/2:
+		_ = f.rotate() // early, so that the newest records stay when this file is deleted
+	}
+}
+
+// rotated returns the bytes of the rotated files, and the path of the oldest one or "".
+func (f *file) rotated() (bytes int64, oldest string) {
+	for n := 1; n <= f.keep; n++ {
+		path := fmt.Sprint(f.path, ".", n)
+		if info, err := os.Stat(path); err == nil {
+			bytes, oldest = bytes+info.Size(), path
+		}
+	}
+	return bytes, oldest
+}
+
+// countLines returns the number of lines that can be read from a file.
+func countLines(path string) (lines int) {
+	in, err := os.Open(path)
+	if err != nil {
+		return 0
+	}
+	defer in.Close()
+	for scanner := bufio.NewScanner(in); scanner.Scan(); {
+		lines++
+	}
+	return lines
+}
+
+// append writes a line, or nothing. The caller holds mu.
+func (f *file) append(line []byte) error {
 	if f.out != nil && f.size+int64(len(line)) > f.maxBytes {
 		_ = f.rotate() // a file that cannot be renamed, such as an append-only one, keeps growing
 	}

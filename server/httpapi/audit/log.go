@@ -3,7 +3,7 @@ package audit
 import (
 	"context"
 	"encoding/json"
-	"path/filepath"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,6 +47,8 @@ const (
 // FileNames has the name of the current file of each kind.
 var FileNames = [kinds]string{"changes.log", "users.log", "refusals.log"}
 
+var errAtReserve = errors.New("the disk is at its reserve, so the oldest file was deleted early")
+
 // Open starts a log. It returns an error if it cannot open the files.
 func Open(o Options) (*Log, error) {
 	l := &Log{opts: o, lost: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -58,13 +60,17 @@ func Open(o Options) (*Log, error) {
 		if o.Directory == "" {
 			break
 		}
-		l.files[kind] = &file{path: filepath.Join(o.Directory, name), maxBytes: int64(o.MaxFileMiB) << 20,
-			keep: o.MaxFiles}
+		f := newFile(o.Directory, name, int64(o.MaxFileMiB)<<20, o.MaxFiles)
+		if kind != changes { // members cannot make that one grow
+			f.dropped = func(records int) { l.lose("file", records, errAtReserve) }
+		}
+		l.files[kind] = f
 		l.lost.WithLabelValues("file") // an alert sees no increase in a counter's first value
-		if err := l.files[kind].open(); err != nil {
+		if err := f.open(); err != nil {
 			l.Close()
 			return nil, err
 		}
+		f.spare.Refill()
 	}
 	for _, sink := range o.Sinks {
 		l.lost.WithLabelValues(sink.Name())

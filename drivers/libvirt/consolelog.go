@@ -31,10 +31,14 @@ func (h *host) boundConsoleLogs() {
 			continue
 		}
 		for _, path := range logs {
-			if err := boundLog(path, int64(h.cfg.ConsoleLogKiB)<<10); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				h.log.Warn("console log cannot be shortened", "path", path, "error", err)
-			}
+			h.boundConsoleLog(path)
 		}
+	}
+}
+
+func (h *host) boundConsoleLog(path string) {
+	if err := boundLog(path, int64(h.cfg.ConsoleLogKiB)<<10); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		h.log.Warn("console log cannot be shortened", "path", path, "error", err)
 	}
 }
 

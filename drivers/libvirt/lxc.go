@@ -162,7 +162,7 @@ func (h *host) attach(ctx context.Context, id string) error {
 		delete(h.attached.byID, id)
 	}
 	a, err := container.Attach(*live.ID, live.Devices.Consoles[0].TTY, g.folder.sockets(), domain.LinksOf(live),
-		h.cfg.maxProcesses())
+		h.cfg.maxProcesses(), func() { h.boundConsoleLog(g.folder.consoleLog()) })
 	if err == nil {
 		h.attached.byID[id] = a
 	}

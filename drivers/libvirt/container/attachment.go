@@ -18,6 +18,10 @@ import (
 // viewerTimeout is how long the viewer of a console may hold up the container's output.
 const viewerTimeout = time.Second
 
+// cutEvery is the output, in bytes, after which the console log is checked against its bound. A container can write
+// gigabytes to its terminal in a minute.
+const cutEvery = 64 << 10
+
 // Attachment serves the console and the interfaces of one run of a container. The container outlives it, but
 // passes no packets until the next one is made.
 type Attachment struct {
@@ -33,8 +37,9 @@ type Attachment struct {
 }
 
 // Attach limits the processes of a running container, and connects its links. It appends the output of the terminal
-// to the console log in dir, and serves it on the serial socket there.
-func Attach(controller int, terminal, dir string, links []domain.Link, processes int) (*Attachment, error) {
+// to the console log in dir, and serves it on the serial socket there. It calls cutLog as the log grows.
+func Attach(controller int, terminal, dir string, links []domain.Link, processes int,
+	cutLog func()) (*Attachment, error) {
 	group, err := findCgroup(controller)
 	if err == nil {
 		err = group.Limit(processes) // before the links, for which init waits
@@ -43,7 +48,7 @@ func Attach(controller int, terminal, dir string, links []domain.Link, processes
 		return nil, fmt.Errorf("limit the processes of the container: %w", err)
 	}
 	a := &Attachment{Controller: controller, Cgroup: group}
-	err = a.serveConsole(terminal, dir)
+	err = a.serveConsole(terminal, dir, cutLog)
 	for i := 0; err == nil && i < len(links); i++ {
 		err = a.connect(links[i])
 	}
@@ -84,7 +89,7 @@ func (a *Attachment) hold(c io.Closer) {
 	}
 }
 
-func (a *Attachment) serveConsole(terminal, dir string) error {
+func (a *Attachment) serveConsole(terminal, dir string, cutLog func()) error {
 	tty, err := os.OpenFile(terminal, os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		return err
@@ -104,8 +109,14 @@ func (a *Attachment) serveConsole(terminal, dir string) error {
 	a.hold(listener)
 	a.wait.Go(func() {
 		defer a.release() // the terminal ends with the container
+		written := 0
 		relay(tty, func(text []byte) {
 			_, _ = log.Write(text) // a full disk must not stop the container
+			written += len(text)
+			if written >= cutEvery {
+				written = 0
+				cutLog()
+			}
 			a.show(text)
 		})
 	})

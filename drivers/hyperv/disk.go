@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -39,13 +41,23 @@ func (h *host) createDisk(ctx context.Context, disk wmi.Settings) error {
 }
 
 // flatten copies a disk and its parents to one VHDX file. It replaces that of an earlier attempt, because
-// the guest may have run since.
-func (h *host) flatten(ctx context.Context, from, to string) error {
-	if err := h.remove(ctx, to); err != nil {
+// the guest may have run since. A copy that frees space in the end may use most of the reserve.
+func (g *guest) flatten(ctx context.Context, d *drive, to string, frees bool) error {
+	if err := g.remove(ctx, to); err != nil {
 		return err
 	}
-	return h.produce(ctx, to, func(draft string) error {
-		return h.do(ctx, imageService, "ConvertVirtualHardDisk",
+	from := g.file(d.File)
+	bytes := lengthOf(from)
+	if d.Parent != "" {
+		bytes += lengthOf(g.parentFile(d.Parent))
+	}
+	if space, err := diskspace.Measure(filepath.Dir(to)); err == nil && (!frees || space.Exhausted(bytes)) {
+		if err := space.Check(bytes, 0); err != nil {
+			return fileError(err)
+		}
+	}
+	return g.produce(ctx, to, func(draft string) error {
+		return g.do(ctx, imageService, "ConvertVirtualHardDisk",
 			wmi.Values{"SourcePath": from, "VirtualDiskSettingData": newDisk(draft)})
 	})
 }
@@ -91,7 +103,7 @@ func (g *guest) imageDrive(ctx context.Context, role string, image *driver.Image
 		return d, unavailable("the file %s of image %s is missing", image.Path, image.ID)
 	case d.CD:
 		return d, g.awaitConversion(ctx, g.file(d.File), func(ctx context.Context) error {
-			return g.copyFile(ctx, image.Path, g.file(d.File))
+			return g.copyIn(ctx, image.Path, g.file(d.File))
 		})
 	case qemuFormats[image.Format] == "":
 		return d, invalid("invalid format %q of image %s (want vhdx or vhd)", image.Format, image.ID)

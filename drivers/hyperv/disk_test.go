@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/simulator"
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -257,4 +258,29 @@ func TestBackupDuringASnapshotKeepsItsCheckpoint(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, left, 1)
 	})
+}
+
+func TestReserveIsKept(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, simulator.Config{}).start()
+	h, scratch := l.d.host, t.TempDir()
+	spec := l.create(l.spec())
+	nearlyFull := func() diskspace.Space { return diskspace.Space{Total: 100 << 30, Free: 1 << 30} }
+	defer diskspace.Pretend(h.cfg.InstancesDir, nearlyFull)()
+	defer diskspace.Pretend(scratch, nearlyFull)()
+
+	f := h.fingerprint(l.ctx(), &driver.Fingerprint{})
+	require.False(t, f.Healthy)
+	require.Contains(t, f.HealthDescription, "less than 2048 MiB free")
+	other := l.spec()
+	other.Image = l.storage.newImage(t, "vhd")
+	_, err := l.d.Create(l.ctx(), other)
+	require.ErrorIs(t, err, driver.ErrExhausted)
+	require.ErrorIs(t, h.copyIn(l.ctx(), other.Image.Path, filepath.Join(scratch, "cd")), driver.ErrExhausted)
+	require.ErrorIs(t, l.d.Snapshot(l.ctx(), &driver.SnapshotRequest{InstanceRef: *next(spec), Format: "vhdx",
+		Path: filepath.Join(scratch, "snapshot")}), driver.ErrExhausted)
+
+	require.NoError(t, l.d.Stop(l.ctx(), &driver.StopRequest{InstanceRef: *next(spec)}))
+	_, err = l.d.ExportDisks(l.ctx(), &driver.MigrateRequest{InstanceRef: *next(spec), DiskDir: scratch})
+	require.NoError(t, err, "a move away from the host may use the reserve")
 }

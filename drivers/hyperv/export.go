@@ -42,11 +42,14 @@ func (d *Driver) ExportDisks(ctx context.Context, req *driver.MigrateRequest) (f
 
 func (g *guest) export(ctx context.Context, d *drive, path string) (*driver.DiskFile, error) {
 	file := &driver.DiskFile{Path: path, Format: "vhdx"}
-	write := g.flatten
+	var err error
 	if d.CD {
-		file.Format, write = "iso", g.copyFile
+		file.Format = "iso"
+		err = g.copyFile(ctx, g.file(d.File), path)
+	} else {
+		err = g.flatten(ctx, d, path, true)
 	}
-	if err := write(ctx, g.file(d.File), path); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	info, err := os.Stat(path)
@@ -113,5 +116,5 @@ func (h *host) moveFile(ctx context.Context, from, to string) error {
 	if h.machine.ClearSparse(from) == nil && h.machine.Rename(from, to) == nil {
 		return nil
 	}
-	return h.copyFile(ctx, from, to)
+	return h.copyIn(ctx, from, to)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/qemuimg"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -93,6 +94,26 @@ func (h *host) copyFile(ctx context.Context, from, to string) error {
 	})
 }
 
+// copyIn is copyFile for an image or a disk, which must fit beside the reserve.
+func (h *host) copyIn(ctx context.Context, from, to string) error {
+	if exists(to) {
+		return nil
+	}
+	if err := diskspace.Check(filepath.Dir(to), lengthOf(from)); err != nil {
+		return fileError(err)
+	}
+	return h.copyFile(ctx, from, to)
+}
+
+// lengthOf returns the bytes of a file, or 0 if it cannot be read.
+func lengthOf(path string) int64 {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
 // remove removes a file or folder, and waits up to a minute while it is in use. Hyper-V holds files while it
 // merges checkpoints, and during the job of a call whose answer was lost.
 func (h *host) remove(ctx context.Context, path string) error {
@@ -135,8 +156,14 @@ func (h *host) qemuImg() (string, error) {
 	return path, nil
 }
 
-// convert writes the content of a disk that has no parent to a new file.
+// convert writes the content of a disk that has no parent to a new file. It fails at the reserve.
 func (h *host) convert(ctx context.Context, from, fromFormat, to, toFormat string) error {
+	return diskspace.Guard(ctx, filepath.Dir(to), func(ctx context.Context) error {
+		return h.runConvert(ctx, from, fromFormat, to, toFormat)
+	})
+}
+
+func (h *host) runConvert(ctx context.Context, from, fromFormat, to, toFormat string) error {
 	program, err := h.qemuImg()
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
+	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
@@ -70,7 +71,7 @@ func (h *host) fingerprint(ctx context.Context, last *driver.Fingerprint) *drive
 	f := *last
 	f.HypervisorType, f.Architectures = Name, []string{"x86_64", "i686"}
 	f.Attributes = map[string]string{"driver.hyperv.instances_dir": h.cfg.InstancesDir}
-	f.Checks = []driver.HostCheck{h.checkHyperV(ctx), h.checkInventory(ctx, &f), h.checkQemuImg()}
+	f.Checks = []driver.HostCheck{h.checkHyperV(ctx), h.checkInventory(ctx, &f), h.checkQemuImg(), h.checkDisk()}
 	if f.Checks[0].Passed {
 		f.Checks = append(f.Checks, h.checkSwitches(ctx, &f), h.checkMigration(ctx), h.checkISCSI(ctx))
 	}
@@ -146,6 +147,17 @@ func (h *host) checkInventory(ctx context.Context, f *driver.Fingerprint) driver
 		h.facts.mu.Unlock()
 	}
 	return outcome("windows", "Windows "+system.Version, err, driver.AbilityInstances, "")
+}
+
+// checkDisk stops new instances at the reserve of instances_dir, which need not be on the agent's volume.
+func (h *host) checkDisk() driver.HostCheck {
+	var err error
+	// The text has no free space, because each change of it would be a new fingerprint.
+	if full, ok := errors.AsType[*diskspace.FullError](diskspace.Check(h.cfg.InstancesDir, 0)); ok {
+		err = fmt.Errorf("%s has less than %d MiB free: enlarge its volume or delete files", h.cfg.InstancesDir,
+			full.Reserve>>20)
+	}
+	return outcome("disk", h.cfg.InstancesDir+" has room", err, driver.AbilityInstances, "")
 }
 
 func (h *host) checkQemuImg() driver.HostCheck {

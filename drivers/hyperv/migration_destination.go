@@ -127,7 +127,7 @@ func (g *guest) expect(ctx context.Context, r *record, req *driver.MigrateReques
 		case d.File != "" && !ownFile.MatchString(d.File):
 			err = invalid("the source names the file %q", d.File)
 		case d.Role == roleISO && image != nil:
-			err = g.copyFile(ctx, image.Path, g.file(d.File))
+			err = g.copyIn(ctx, image.Path, g.file(d.File))
 		case d.Parent != "" && image != nil && parentOf(image) == d.Parent:
 			err = g.makeParent(ctx, image)
 		case d.Role == roleISO, d.Parent != "" && !exists(g.parentFile(d.Parent)):

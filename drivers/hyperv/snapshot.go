@@ -29,7 +29,7 @@ func (d *Driver) Snapshot(ctx context.Context, req *driver.SnapshotRequest) erro
 		whole := req.Path + ".vhdx"
 		defer func() { _ = g.machine.Remove(whole) }()
 		if err := g.atRest(ctx, req.Quiesce, func() error {
-			return g.flatten(ctx, g.file(root.File), whole)
+			return g.flatten(ctx, root, whole, false)
 		}); err != nil {
 			return err
 		}

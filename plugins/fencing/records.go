@@ -125,7 +125,11 @@ func (r *Records) replace(instanceID string, now record) error {
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(r.path(instanceID), raw, 0o600)
+	err = atomicfile.Write(r.path(instanceID), raw, 0o600)
+	if isFull(err) && overwrite(r.path(instanceID), raw) == nil { // a guest must remain deletable
+		return nil
+	}
+	return err
 }
 
 // Check refuses, with ErrConflict, a generation lower than the highest seen.

@@ -11,10 +11,10 @@ import (
 	"path/filepath"
 
 	"github.com/kilonova-cloud/kilonova/client/runner"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // diskChunk is the number of bytes in one message.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // movingVolume is a volume as the tests of moves see it.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // reservation is disk space that is set aside for a fetch or conversion until the data is written.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/jobs"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"strconv"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

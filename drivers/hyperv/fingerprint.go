@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

@@ -22,7 +22,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/iscsi"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nvme"
 	"github.com/kilonova-cloud/kilonova/internal/aio"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 	"github.com/kilonova-cloud/kilonova/plugins/fencing"
 	"github.com/kilonova-cloud/kilonova/plugins/selinux"

@@ -13,8 +13,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 

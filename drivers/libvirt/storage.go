@@ -11,9 +11,9 @@ import (
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/container"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/sharedfs"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // StorageConfig has the keys that say where the guests' disks are.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/domain"
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/nbd"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/wait"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 const (

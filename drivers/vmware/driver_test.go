@@ -29,6 +29,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
 	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/plugins/conformance"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -220,6 +221,19 @@ func TestImagesThatNameOtherFiles(t *testing.T) {
 		_, err := prepareDisks(t.Context(), dir, path, "")
 		require.ErrorIs(t, err, driver.ErrInvalid)
 	}
+}
+
+func TestConversionKeepsTheReserve(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "qemu-img")
+	dir, image := t.TempDir(), filepath.Join(t.TempDir(), "image")
+	require.NoError(t, exec.Command("qemu-img", "create", "-f", "vmdk", image, "1M").Run())
+	undo := diskspace.Pretend(dir, func() diskspace.Space { return diskspace.Space{Total: 100 << 30, Free: 1 << 30} })
+	_, err := prepareDisks(t.Context(), dir, image, "")
+	require.ErrorIs(t, err, driver.ErrExhausted)
+	undo()
+	_, err = prepareDisks(t.Context(), dir, image, "")
+	require.NoError(t, err)
 }
 
 func TestRootDiskIsNotGuessed(t *testing.T) {

@@ -26,6 +26,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
 	"github.com/kilonova-cloud/kilonova/plugins/confine"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -116,9 +117,16 @@ func requireOneFile(ctx context.Context, path string) error {
 	return nil
 }
 
+// convert writes a disk that a lease takes. It fails at the reserve of the driver's machine.
 func convert(ctx context.Context, from, format, to string) (*disk, error) {
-	if _, err := qemuImg(ctx, from, to, "convert", "-f", format, "-O", diskFormat, "-o",
-		"subformat=streamOptimized"); err != nil {
+	err := diskspace.Guard(ctx, filepath.Dir(to), func(ctx context.Context) error {
+		_, err := qemuImg(ctx, from, to, "convert", "-f", format, "-O", diskFormat, "-o", "subformat=streamOptimized")
+		return err
+	})
+	if diskspace.IsFull(err) {
+		return nil, driver.Errorf(driver.KindExhausted, "no room to convert a disk: %v", err)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return openDisk(to)

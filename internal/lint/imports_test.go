@@ -33,7 +33,7 @@ var mayImport = map[string][]string{
 }
 
 // leaves may be imported from anywhere, and import nothing of ours. They are in plugins because drivers need them.
-var leaves = []string{"plugins/atomicfile", "plugins/redirect"}
+var leaves = []string{"plugins/atomicfile", "plugins/diskspace", "plugins/redirect"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	var findings, unknown []string

@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // file is the staging file of a Writer.

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 const (

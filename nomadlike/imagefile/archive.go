@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/inspect"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // member is a regular file in an archive. Its name is only shown, and never opened.

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"runtime"
-	"syscall"
 )
 
 // sector is the most that a disk writes whole or not at all.
@@ -23,9 +21,4 @@ func overwrite(path string, raw []byte) error {
 	}
 	_, err = f.Write(append(raw, bytes.Repeat([]byte(" "), sector-len(raw))...))
 	return errors.Join(err, f.Sync(), f.Close())
-}
-
-func isFull(err error) bool {
-	const windowsDiskFull = syscall.Errno(112)
-	return errors.Is(err, syscall.ENOSPC) || (runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull))
 }

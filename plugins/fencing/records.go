@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
@@ -126,7 +127,7 @@ func (r *Records) replace(instanceID string, now record) error {
 		return err
 	}
 	err = atomicfile.Write(r.path(instanceID), raw, 0o600)
-	if isFull(err) && overwrite(r.path(instanceID), raw) == nil { // a guest must remain deletable
+	if diskspace.IsFull(err) && overwrite(r.path(instanceID), raw) == nil { // a guest must remain deletable
 		return nil
 	}
 	return err

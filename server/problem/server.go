@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // maxRegionLag is how long a region may lack the newest identities.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // Busy guests are interrupted at most maxMergeRounds times to merge the top layer, and then left

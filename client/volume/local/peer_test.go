@@ -16,8 +16,8 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume/qemuimg"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // request sends a request in the name of a host, and returns the first answer with the connection.

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/kilonova-cloud/kilonova/drivers/hyperv/wmi"
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/lazyregexp"
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // directory is a store in the file system. A context does not interrupt its system calls; see timedDirectory.

@@ -3,8 +3,8 @@ package target
 import (
 	"testing"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 func TestDirectoryKeepsTheReserve(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 const (

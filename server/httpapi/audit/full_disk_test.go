@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kilonova-cloud/kilonova/internal/diskspace"
 	"github.com/kilonova-cloud/kilonova/internal/testdisk"
+	"github.com/kilonova-cloud/kilonova/plugins/diskspace"
 )
 
 // readAll returns the text of all files of a kind.

@@ -65,13 +65,13 @@ func (s *Spare) Use(write func() error) error {
 	return err
 }
 
-// IsFull reports whether a write has failed for lack of space. It reads the text of the error, because Raft's
-// cache of the log keeps nothing else of it.
+// IsFull reports whether a write has failed for lack of space. It also reads the text of the error, because
+// Raft's cache of the log keeps nothing else of it.
 func IsFull(err error) bool {
 	const windowsDiskFull = syscall.Errno(112)
 	if runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull) {
 		return true
 	}
-	has := func(code syscall.Errno) bool { return strings.Contains(err.Error(), code.Error()) }
+	has := func(code syscall.Errno) bool { return errors.Is(err, code) || strings.Contains(err.Error(), code.Error()) }
 	return err != nil && (has(syscall.ENOSPC) || has(syscall.EDQUOT))
 }

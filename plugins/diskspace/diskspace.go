@@ -15,8 +15,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"github.com/kilonova-cloud/kilonova/internal/wait"
 )
 
 const mib = 1 << 20
@@ -114,10 +112,15 @@ func guard(ctx context.Context, work func(context.Context) error, check func() e
 	var watcher sync.WaitGroup
 	var full error
 	watcher.Go(func() {
-		for full == nil && wait.Sleep(ctx, guardInterval) {
-			full = check()
+		defer cancel()
+		for full == nil {
+			select {
+			case <-time.After(guardInterval):
+				full = check()
+			case <-ctx.Done():
+				return
+			}
 		}
-		cancel()
 	})
 	err := work(ctx)
 	cancel()

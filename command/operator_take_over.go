@@ -8,9 +8,9 @@ func init() {
 			name: "operator take-over", usage: "[options]", agent: true, run: takeOver,
 			synopsis: "Let a restored cloud write to its backup targets and shared stores",
 			prose: "Says that this is the real cloud. After a restore of its state, a cloud only reads its backup " +
-				"targets, and deletes nothing in image buckets and shared volume stores. This command ends that, and " +
-				"any other copy of the cluster can then make no backups. Do not run it in a copy for practice. For " +
-				"administrators.",
+				"targets and external services, pushes no DNS names, and deletes nothing in image buckets and shared " +
+				"stores. This command ends that, and any other copy of the cluster can then make no backups. Do not " +
+				"run it in a copy for practice. For administrators.",
 		}
 	})
 }

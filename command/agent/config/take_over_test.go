@@ -15,7 +15,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/images"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/server/external/neutron"
-	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
 func TestRestoredCloudOnlyReadsExternalServices(t *testing.T) {
@@ -64,7 +63,7 @@ func TestRestoredCloudOnlyReadsExternalServices(t *testing.T) {
 			neutron.Delete[neutron.Port](ctx, ports, id)}
 	}
 	for _, err := range deleteAll() {
-		require.ErrorIs(t, err, serviceuser.ErrAwaitsTakeOver)
+		require.ErrorIs(t, err, backups.ErrAwaitsTakeOver)
 		require.NotContains(t, err.Error(), server.URL, "members see the error")
 	}
 	require.Zero(t, deletions.Load())

@@ -42,16 +42,16 @@ var DateHistory = fsm.Register(989, "backup-date-history", func(tx *state.Txn, w
 })
 
 // AwaitsTakeOver reports whether the state was restored, and no operator has said since that this is the real
-// cloud. It may be a copy for practice, so it only reads its targets, and deletes nothing in image buckets and shared
-// volume stores.
+// cloud. It may be a copy for practice, so it only reads its targets and external services, pushes no names, and
+// deletes nothing in image buckets and shared stores.
 func AwaitsTakeOver(r state.Reader) bool {
 	w := writerTable.Get(r, lastKey)
 	return w != nil && w.Waiting
 }
 
-// ErrAwaitsTakeOver refuses a change of a target while AwaitsTakeOver.
+// ErrAwaitsTakeOver refuses a change of a target or an external service while AwaitsTakeOver.
 var ErrAwaitsTakeOver = structs.Errorf(structs.KindConflict, "this cloud was restored, and only reads its backup "+
-	"targets: if it is the real cloud, an administrator runs `kilonova operator take-over`")
+	"targets and external services: if it is the real cloud, an administrator runs `kilonova operator take-over`")
 
 // Restored makes a restored state wait for TakeOver, and for new reports of unknown data.
 func Restored(tx *state.Txn) {

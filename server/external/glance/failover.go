@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 )
 
 // failover sends the requests for the first endpoint to the one that has worked last.
@@ -42,7 +42,7 @@ func (f *failover) RoundTrip(r *http.Request) (resp *http.Response, err error) {
 			}
 		}
 		resp, err = f.next.RoundTrip(attempt)
-		if errors.Is(err, serviceuser.ErrAwaitsTakeOver) { // no fault of the endpoint
+		if errors.Is(err, backups.ErrAwaitsTakeOver) { // no fault of the endpoint
 			return nil, err
 		}
 		if err == nil && (resp.StatusCode < http.StatusBadGateway || resp.StatusCode > http.StatusGatewayTimeout) ||

@@ -7,12 +7,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
-	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
-
-// ErrAwaitsTakeOver refuses a change in an external service; see UntilTakeOver.
-var ErrAwaitsTakeOver = structs.Errorf(structs.KindConflict, "this cloud was restored, and only reads its external "+
-	"services: if it is the real cloud, an administrator runs `kilonova operator take-over`")
 
 // UntilTakeOver returns a transport that sends only reads and logins while the state awaits its take-over. The state
 // may be a copy for practice, whose volumes, images and ports the real cloud still uses. next may be nil.
@@ -34,5 +29,5 @@ func (g *takeOverGuard) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		_ = r.Body.Close() // as http.RoundTripper requires
 	}
-	return nil, ErrAwaitsTakeOver
+	return nil, backups.ErrAwaitsTakeOver
 }

@@ -2,6 +2,7 @@ package names
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"strings"
 	"sync"
@@ -12,10 +13,12 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm/fsmtest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -122,4 +125,21 @@ func TestServer(t *testing.T) {
 	}
 	_, err = Listen(s.Addr(), 60, c.core.Stale)
 	require.ErrorContains(t, err, "listen for DNS queries")
+}
+
+// closedSink cannot be opened.
+type closedSink struct{ Sink }
+
+var errOpened = errors.New("opened")
+
+func (closedSink) open(context.Context, string) (connection, error) { return nil, errOpened }
+
+func TestRestoredCloudPushesOnlyAfterItsTakeOver(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	p := &Pusher{Sink: closedSink{}, Zones: []string{"example.org."}}
+	c.core.Write(backups.Restored)
+	require.ErrorIs(t, p.round(t.Context(), c.core.Stale()), backups.ErrAwaitsTakeOver)
+	c.core.Write(func(tx *state.Txn) { backups.TakeOver(tx, 1) })
+	require.ErrorIs(t, p.round(t.Context(), c.core.Stale()), errOpened)
 }

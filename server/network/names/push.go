@@ -13,6 +13,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -84,6 +85,9 @@ func (p *Pusher) round(ctx context.Context, rd state.Reader) error {
 	cluster := settings.GetClusterSettings(rd).ClusterID
 	if cluster == "" {
 		return nil
+	}
+	if backups.AwaitsTakeOver(rd) { // a copy for practice has the mark of the real cloud, and would remove its names
+		return backups.ErrAwaitsTakeOver
 	}
 	if p.have == nil {
 		p.have, p.foreign = map[string]records{}, map[string]bool{}

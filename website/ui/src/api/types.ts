@@ -1590,22 +1590,22 @@ export interface ParsedJob {
   job: JobSpec;
 }
 
-/** KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a root volume. */
+/** KeptDisk is data that the cluster has replaced and kept: the local disks of an instance, or a volume. */
 export interface KeptDisk {
-  /** for a root volume, this is the volume's id */
+  /** for a volume, this is the volume's id */
   id: string;
   /** local or volume */
   kind: string;
   project_id: string;
-  /** the instance that had the disks, which may be deleted */
+  /** the instance that had the disks, which may be deleted; "" after a restore */
   instance_id: string;
-  /** the name of that instance, or of its slot in a job */
+  /** the name of that instance, of its slot in a job, or of the restored volume */
   name: string;
   job?: string;
-  /** evacuation, repair, cover, adoption, replacement or stop */
+  /** evacuation, repair, cover, adoption, replacement, stop or restore */
   cause: string;
   /** Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only
-   * the state of a TPM. */
+   * the state of a TPM. After a restore, the only disk is volume. */
   disks: string[];
   /** the sum of all disks; a root disk with the size of its image counts as 0 */
   size_gib: number;
@@ -1618,7 +1618,7 @@ export interface KeptDisk {
   host?: string;
 }
 
-/** KeptDiskRestoreRequest describes the volume that gets a kept disk. A root volume takes only Name. */
+/** KeptDiskRestoreRequest describes the volume that gets a kept disk. A kept volume takes only Name. */
 export interface KeptDiskRestoreRequest {
   /** "" is the first of KeptDisk.Disks */
   disk?: string;

@@ -47,9 +47,7 @@ func (m *machine) cure(name string) {
 // Each check fails once, beside a running agent. TestJoin has the clock.
 func TestChecks(t *testing.T) {
 	l := newLAN(t)
-	m := l.boot(1)
-	m.awaitBoot()
-	m.install()
+	m := l.installed(1)
 	m.probeFor("1ms")
 	// The agent starts without networks, and must find them later.
 	m.run("echo 'install br_netfilter /bin/false' | sudo tee /etc/modprobe.d/hardening.conf")

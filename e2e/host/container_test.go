@@ -27,9 +27,7 @@ while :; do sleep 1000; done
 // bootForContainers starts a host, and prepares it as the manual says.
 func (l *lan) bootForContainers() *machine {
 	l.t.Helper()
-	m := l.boot(1)
-	m.awaitBoot()
-	m.install()
+	m := l.installed(1)
 	m.run(`sudo mkdir /etc/systemd/system/kilonova.service.d
 		printf '[Service]\nRestrictSUIDSGID=no\nCapabilityBoundingSet=CAP_FSETID\n' |
 			sudo tee /etc/systemd/system/kilonova.service.d/lxc.conf; sudo systemctl daemon-reload

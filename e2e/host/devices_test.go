@@ -14,10 +14,12 @@ import (
 func (l *lan) bootWithSRIOV() *machine {
 	dir := built(l.t, "host-image/emulator")
 	l.run("ip tuntap add sriov mode tap; ip link set sriov master switch up")
-	return l.bootWith(1, filepath.Join(dir, "ld-linux-x86-64.so.2"), "--library-path", dir,
+	m := l.newMachine(1)
+	m.bootWith(filepath.Join(dir, "ld-linux-x86-64.so.2"), "--library-path", dir,
 		filepath.Join(dir, "qemu-system-x86_64"), "-L", dir, "-global", "pci-device.romfile=",
 		"-device", "intel-iommu,intremap=on,caching-mode=on", "-device", "pcie-root-port,id=bay,chassis=1",
 		"-netdev", "tap,id=sriov,script=no,downscript=no,ifname=sriov", "-device", "igb,bus=bay,netdev=sriov")
+	return m
 }
 
 // probeInit is the whole system of a guest. It writes to its disk, and configures its first card.
@@ -54,7 +56,6 @@ func (m *machine) addProbeImage() {
 func TestLVMAndSRIOV(t *testing.T) {
 	l := newLAN(t)
 	m := l.bootWithSRIOV()
-	m.awaitBoot()
 	m.install()
 	card := m.run("ls /sys/bus/pci/drivers/igb/*/net")
 	m.run(`sudo sh -ec 'truncate -s 8G /srv/lvm; vgcreate guests $(losetup --find --show /srv/lvm)
@@ -115,7 +116,6 @@ func TestLVMAndSRIOV(t *testing.T) {
 func TestPCIAlias(t *testing.T) {
 	l := newLAN(t)
 	m := l.bootWithSRIOV()
-	m.awaitBoot()
 	m.install()
 	const hostsCard = "ls /sys/bus/pci/drivers/igb/*/net"
 	card := m.run(hostsCard)

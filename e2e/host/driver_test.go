@@ -26,6 +26,10 @@ func TestMain(m *testing.M) {
 		callDriver()
 		return
 	}
+	var err error
+	savedDir, err = os.MkdirTemp("", "kn-saved-")
+	exitOn(err)
+	defer os.RemoveAll(savedDir)
 	m.Run()
 }
 

@@ -20,6 +20,7 @@ WantedBy=multi-user.target
 
 // The first steps behind each firewall, with floating IPs behind NAT and on the machine's bridge.
 func TestFirewalls(t *testing.T) {
+	t.Parallel()
 	for _, firewall := range []struct{ name, enable, cure string }{
 		{"ufw", "sudo ufw allow ssh; sudo ufw --force enable", "ufw route allow"},
 		{"firewalld", "sudo systemctl enable --now firewalld 2>&1", "firewall-cmd"},
@@ -28,10 +29,8 @@ func TestFirewalls(t *testing.T) {
 	} {
 		t.Run(firewall.name, func(t *testing.T) {
 			l := newLAN(t)
-			m := l.boot(1)
-			m.awaitBoot()
+			m := l.installed(1)
 			m.run(firewall.enable)
-			m.install()
 			m.run(`echo 'client {
 				network { bridge_mappings = { office = "br0" } }
 			}' | sudo tee -a /etc/kilonova/kilonova.hcl`)

@@ -24,7 +24,6 @@ func TestReadme(t *testing.T) {
 	l.run("mkdir -p " + l.dir + "/mirror/trixie/latest; cd " + l.dir + "/mirror/trixie/latest; ln -s " +
 		built(t, "debian-guest/disk.qcow2") + " debian-13-generic-amd64.qcow2; sha512sum *.qcow2 >SHA512SUMS")
 	l.start("busybox", "httpd", "-f", "-p", gateway+":80", "-h", l.dir+"/mirror")
-	m.awaitBoot()
 	m.probeFor("2m")
 	deb := built(t, "package/kilonova_*_linux_amd64.deb")
 	m.send(deb, filepath.Base(deb))
@@ -44,7 +43,6 @@ func TestReadme(t *testing.T) {
 func TestInstall(t *testing.T) {
 	l := newLAN(t)
 	m := l.boot(1)
-	m.awaitBoot()
 	require.Contains(t, m.install(), "sudo kilonova init")
 	m.run(`dpkg-query -W -f '${Recommends}' kilonova | tr -d , | xargs dpkg -s >/dev/null`)
 	m.run("systemd-analyze verify kilonova.service kilonova-server.service")
@@ -143,7 +141,6 @@ const backupTarget = `server {
 func TestUpgrade(t *testing.T) {
 	l := newLAN(t)
 	m := l.boot(1)
-	m.awaitBoot()
 	m.send(built(t, "released/kilonova"), "kilonova")
 	m.run("sudo install kilonova /usr/local/bin; sudo mkdir /etc/kilonova; sudo modprobe br_netfilter")
 	m.run("sudo tee /etc/kilonova/agent.hcl >/dev/null <<E\n" + releasedConfig + "E")

@@ -27,11 +27,9 @@ func (m *machine) join(token, flags string) {
 // interface in a VLAN. Until the second machine has the bridge, the floating IP leads through VXLAN.
 func TestJoin(t *testing.T) {
 	l := newLAN(t)
-	first, second := l.boot(1), l.boot(2)
+	first, second := l.installed(1), l.installed(2)
 	for _, m := range []*machine{first, second} {
-		m.awaitBoot()
 		m.run("sudo ufw allow ssh; sudo ufw --force enable")
-		m.install()
 	}
 	first.run("sudo kilonova init -yes -bridge br0 -pool 192.0.2.100-192.0.2.109 2>&1")
 	openstack := first.openstack("/etc/kilonova/openrc")
@@ -77,8 +75,7 @@ func TestJoin(t *testing.T) {
 // server joins it, and then becomes a compute host too.
 func TestServerWithoutPackage(t *testing.T) {
 	l := newLAN(t)
-	m, second := l.boot(1), l.boot(2)
-	m.awaitBoot()
+	m := l.boot(1)
 	m.send(built(t, "package/kilonova_*_linux_amd64.deb"), "/tmp/kilonova.deb")
 	m.run("dpkg-deb -x /tmp/kilonova.deb unpacked; sudo unpacked/usr/bin/kilonova init -yes -client=false 2>&1")
 	process := func(file string) string { return "/proc/$(systemctl show -P MainPID kilonova)/" + file }
@@ -93,8 +90,7 @@ func TestServerWithoutPackage(t *testing.T) {
 	m.eventually("kilonova image list | grep 'guest.*active'")
 	m.requireQuiet()
 
-	second.awaitBoot()
-	second.install()
+	second := l.installed(2)
 	token := m.token("-server")
 	second.join(token, "")
 	require.Equal(t, "kilonova", second.run("stat -c %U "+process("")))

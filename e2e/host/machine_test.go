@@ -86,7 +86,7 @@ func (s *shell) refuse(script string) string {
 // eventually repeats a script until it succeeds.
 func (s *shell) eventually(script string) string {
 	s.t.Helper()
-	for begun := time.Now(); ; time.Sleep(8 * time.Second) {
+	for begun := time.Now(); ; time.Sleep(4 * time.Second) {
 		out, err := s.try(script)
 		if err == nil {
 			s.t.Logf("%s$ %s (after %.0f s)\n%s", s.name, script, time.Since(begun).Seconds(), out)
@@ -119,7 +119,9 @@ const gateway = "192.0.2.1"
 
 var lans atomic.Int32
 
+// newLAN also makes the test a parallel one: a machine uses one processor, and shares nothing with other tests.
 func newLAN(t *testing.T) *lan {
+	t.Parallel()
 	space := fmt.Sprintf("kn-host-%d-%d", os.Getpid(), lans.Add(1))
 	out, err := exec.Command("ip", "netns", "add", space).CombinedOutput()
 	require.NoError(t, err, "needs root and iproute2: %s", out)
@@ -132,11 +134,19 @@ func newLAN(t *testing.T) *lan {
 
 // start runs a program in the namespace until the test ends.
 func (l *lan) start(argv ...string) {
+	cmd := l.launch(argv...)
+	l.t.Cleanup(func() { end(cmd) })
+}
+
+// launch starts a program in the namespace, which the caller must end.
+func (l *lan) launch(argv ...string) *exec.Cmd {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", l.space}, argv...)...)
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(l.t, cmd.Start())
-	l.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	return cmd
 }
+
+func end(cmd *exec.Cmd) { _, _ = cmd.Process.Kill(), cmd.Wait() }
 
 // ssh returns a shell on a machine that the outside can reach. All machines accept the key of the image.
 func (l *lan) ssh(user, address string, options ...string) *shell {
@@ -150,8 +160,10 @@ func (l *lan) ssh(user, address string, options ...string) *shell {
 // machine is an emulated host. Its shell is that of a user who may use sudo.
 type machine struct {
 	*shell
-	lan     *lan
-	address string
+	lan      *lan
+	number   int
+	address  string
+	emulator *exec.Cmd // nil until powerOn
 	// settings are those of the driver in call, instead of driverSettings.
 	settings string
 }
@@ -161,37 +173,60 @@ type machine struct {
 // in KVM.
 const processor = "qemu64,+svm,+npt,+vgif,+ssse3,+sse4.1,+sse4.2,+popcnt"
 
-// boot starts node-1 or node-2 on a new disk.
-func (l *lan) boot(number int) *machine { return l.bootWith(number, "qemu-system-x86_64") }
+const plainEmulator = "qemu-system-x86_64"
 
-// bootWith is boot with the beginning of the emulator's command line.
-func (l *lan) bootWith(number int, emulator ...string) *machine {
-	t, name := l.t, fmt.Sprint("node-", number)
-	m := &machine{lan: l, address: fmt.Sprint("192.0.2.1", number)}
+// newMachine returns node-1 or node-2, which has neither a disk nor power yet.
+func (l *lan) newMachine(number int) *machine {
+	name := fmt.Sprint("node-", number)
+	m := &machine{lan: l, number: number, address: fmt.Sprint("192.0.2.1", number)}
 	// A login takes the machine seconds, so all commands share one.
-	control := filepath.Join(l.dir, name+".ssh")
-	m.shell = l.ssh("alice", m.address, "-o", "ControlMaster=auto", "-o", "ControlPersist=5m", "-S", control)
+	m.shell = l.ssh("alice", m.address, "-o", "ControlMaster=auto", "-o", "ControlPersist=5m",
+		"-S", filepath.Join(l.dir, name+".ssh"))
 	m.name = name
-	disk, console := filepath.Join(l.dir, name+".qcow2"), filepath.Join(l.dir, name+".log")
-	l.run(fmt.Sprintf("qemu-img create -q -f qcow2 -F qcow2 -b %s %s; ip tuntap add %s mode tap; "+
-		"ip link set %[3]s master switch up", built(t, "host-image/disk.qcow2"), disk, name))
-	l.start(append(emulator, "-accel", "tcg", "-machine", "q35",
-		"-cpu", processor, "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+console,
-		"-kernel", built(t, "host-image/kernel"), "-initrd", built(t, "host-image/ramdisk"),
+	l.run(fmt.Sprintf("ip tuntap add %s mode tap; ip link set %[1]s master switch up", name))
+	l.t.Cleanup(func() {
+		if m.emulator == nil {
+			return
+		}
+		if l.t.Failed() {
+			m.explain()
+		}
+		m.logOut()
+		end(m.emulator)
+	})
+	return m
+}
+
+// file returns the path of one of the machine's files on the outside.
+func (m *machine) file(extension string) string {
+	return filepath.Join(m.lan.dir, m.name+"."+extension)
+}
+
+// logOut ends the login that the commands share.
+func (m *machine) logOut() {
+	_, _ = m.lan.try("ssh -F none -O exit -S " + m.file("ssh") + " any") // fails if no login has worked
+}
+
+// bootWith boots the machine from a new disk. emulator is the beginning of the command line.
+func (m *machine) bootWith(emulator ...string) {
+	m.t.Helper()
+	m.lan.run("qemu-img create -q -f qcow2 -F qcow2 -b " + built(m.t, "host-image/disk.qcow2") + " " + m.file("qcow2"))
+	m.powerOn(emulator...)
+	m.awaitBoot()
+}
+
+func (m *machine) powerOn(emulator ...string) {
+	m.emulator = m.lan.launch(append(emulator, "-accel", "tcg", "-machine", "q35",
+		"-cpu", processor, "-m", "3072", "-nodefaults", "-display", "none", "-serial", "file:"+m.file("log"),
+		"-monitor", "unix:"+m.file("monitor")+",server=on,wait=off",
+		"-kernel", built(m.t, "host-image/kernel"), "-initrd", built(m.t, "host-image/ramdisk"),
 		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off intel_iommu=on iommu=pt "+
 			// Beside other work the machine is too slow for systemd's limits.
 			"systemd.default_timeout_start_sec=20min systemd.default_device_timeout_sec=20min "+
-			"systemd.service_watchdogs=0 systemd.hostname="+name,
-		"-drive", "if=virtio,cache=unsafe,file="+disk, "-device", "virtio-rng-pci",
-		"-netdev", "tap,id=card,script=no,downscript=no,ifname="+name,
-		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", number))...)
-	t.Cleanup(func() {
-		if t.Failed() {
-			m.explain(console)
-		}
-		_, _ = l.try("ssh -F none -O exit -S " + control + " any") // fails if no login has worked
-	})
-	return m
+			"systemd.service_watchdogs=0 systemd.hostname="+m.name,
+		"-drive", "if=virtio,cache=unsafe,file="+m.file("qcow2"), "-device", "virtio-rng-pci",
+		"-netdev", "tap,id=card,script=no,downscript=no,ifname="+m.name,
+		"-device", fmt.Sprint("virtio-net-pci,netdev=card,mac=52:54:00:00:00:0", m.number))...)
 }
 
 // machineLogs prints the journal, and the ends of the newest consoles of guests and logs of QEMU or LXC.
@@ -206,8 +241,8 @@ const machineLogs = `sudo sh -c '
 	done'`
 
 // explain logs what the machine and its guests say about a failure.
-func (m *machine) explain(console string) {
-	log, _ := m.lan.try("tail -c 8192 " + console + " | tail -n 60")
+func (m *machine) explain() {
+	log, _ := m.lan.try("tail -c 8192 " + m.file("log") + " | tail -n 60")
 	m.t.Logf("---- console of %s\n%s", m.name, termtext.Clean(log))
 	log, err := m.try(machineLogs)
 	if err != nil {

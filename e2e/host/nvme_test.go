@@ -219,13 +219,11 @@ WantedBy=multi-user.target
 // connection data. The host is also the storage.
 func TestCinderWithNVMe(t *testing.T) {
 	l := newLAN(t)
-	m := l.boot(1)
+	m := l.installed(1)
 	var project atomic.Value
 	project.Store("")
 	cinder := cindertest.New(t)
 	url := l.serveCinder(cinder, func() string { return project.Load().(string) })
-	m.awaitBoot()
-	m.install()
 
 	rootUUID := uuid.NewV4().String()
 	m.send(built(t, "guest-image/disk.qcow2"), "guest.qcow2")

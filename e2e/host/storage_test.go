@@ -72,12 +72,11 @@ func (m *machine) requireLoggedOut() {
 // secondPortal is another address of the first machine.
 const secondPortal = "192.0.2.21"
 
-// prepareCalls waits for the machine, and lets it take calls of the driver and live migrations.
+// prepareCalls lets the machine take calls of the driver and live migrations.
 func (m *machine) prepareCalls() {
 	m.t.Helper()
 	program, err := os.Executable()
 	require.NoError(m.t, err)
-	m.awaitBoot()
 	m.send(program, asDriver)
 	m.run(`sudo install ` + asDriver + ` /usr/local/bin
 		printf 'auth_tcp="none"\nhost_uuid="` + uuid.NewV4().String() + `"\n' | sudo tee -a /etc/libvirt/libvirtd.conf

@@ -35,7 +35,7 @@ func keepAside(tx *state.Txn, c *backups.UnknownCopy, now structs.Time) bool {
 		return false
 	}
 	of := GetVolume(tx, id)
-	if of == nil {
+	if of == nil || c.Generation < of.Transferred { // the present owner must not read a former owner's data
 		return false
 	}
 	name := string(of.ID)

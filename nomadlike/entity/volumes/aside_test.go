@@ -49,3 +49,34 @@ func TestCopyThatWasSetAsideBecomesAKeptVolume(t *testing.T) {
 	require.Len(t, unknown, 1, "a deleted volume has no owner, so its copy is left to the operator")
 	require.Equal(t, aside(deleted).VolumeID, unknown[0].Volume.VolumeID)
 }
+
+func TestCopyOfAFormerOwnerIsNotGivenToTheNewOne(t *testing.T) {
+	s := newSite(t, 1)
+	require.NoError(t, fsmtest.Propose(s.Machine, settings.FormatRaise,
+		&settings.FormatRaiseRequest{Format: fsm.FormatKeeping}))
+	const id = "8f1d2a64-31c7-4f0e-8d55-0b7c9e4a6d12"
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.VolumeCreate, &volumes.CreateRequest{Now: 1,
+		Spec: volumes.Spec{ID: id, ProjectID: "p", SizeGiB: 1, TypeID: volumes.DefaultTypeID}}))
+	require.NoError(t, s.hosts.Finish())
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.TransferCreate,
+		&volumes.TransferCreateRequest{Transfer: volumes.Transfer{ID: "t", VolumeID: id}, Now: 2}))
+	require.NoError(t, fsmtest.Propose(s.Machine, volumes.TransferEnd,
+		&volumes.TransferEndRequest{ID: "t", ProjectID: "q", UserID: "u", Now: 3}))
+
+	v := volumes.GetVolume(s.read(), id)
+	aside := func(generation uint64) backups.UnknownCopy {
+		id, err := volumes.AsideID(id, "c", generation)
+		require.NoError(t, err)
+		return backups.UnknownCopy{Store: v.Store, VolumeID: id, Generation: generation, SizeGiB: 1}
+	}
+	before, since := aside(v.Generation-1), aside(v.Generation)
+	require.NoError(t, fsmtest.Propose(s.Machine, commands.VolumeReport, &volumes.ReportRequest{Now: 4,
+		HostSession: volumes.HostSession{HostID: "c", Epoch: instances.GetHost(s.read(), "c").Epoch},
+		Unknown:     &[]backups.UnknownCopy{before, since}}))
+
+	require.Nil(t, volumes.GetVolume(s.read(), before.VolumeID))
+	unknown := slices.Collect(volumes.UnknownData(s.read()))
+	require.Len(t, unknown, 1)
+	require.Equal(t, before.VolumeID, unknown[0].Volume.VolumeID)
+	require.EqualValues(t, "q", volumes.GetKeptRoot(s.read(), since.VolumeID).ProjectID)
+}

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -138,6 +139,9 @@ func handOver(tx *state.Txn, v *Volume, r *TransferEndRequest) error {
 	v.ProjectID, v.UserID = r.ProjectID, r.UserID
 	if !moves {
 		return nil
+	}
+	if settings.Reached(tx, fsm.FormatKeeping) {
+		v.Transferred = v.Generation
 	}
 	return cmp.Or(checkSize(tx, r.ProjectID, v.PromisedGiB()), checkQuota(tx, r.ProjectID, v.charge()))
 }

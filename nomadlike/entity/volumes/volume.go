@@ -78,6 +78,9 @@ type Volume struct {
 	// Retired marks a volume that EC2 keeps only for its snapshots. It is deleted with the last
 	// snapshot. Using or changing the volume clears the mark.
 	Retired bool `codec:"ret,omitempty"`
+	// Transferred is the generation at which the volume last went to another project. A copy with a lower
+	// generation can contain data that the former owner has erased before the transfer.
+	Transferred uint64 `codec:"tg,omitempty" since:"19"`
 	// Jobs are executed in their order. LastJob is the number of the newest one.
 	Jobs      []Job        `codec:"j,omitempty"`
 	LastJob   uint64       `codec:"lj"`

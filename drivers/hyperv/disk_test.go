@@ -270,8 +270,10 @@ func TestReserveIsKept(t *testing.T) {
 	defer diskspace.Pretend(scratch, nearlyFull)()
 
 	f := h.fingerprint(l.ctx(), &driver.Fingerprint{})
-	require.False(t, f.Healthy)
+	require.True(t, f.Healthy, "the agent must go on reconciling the guests")
 	require.Contains(t, f.HealthDescription, "less than 2048 MiB free")
+	require.Contains(t, f.Checks, driver.HostCheck{Name: diskCheck, Blocks: driver.AbilityInstances,
+		Text: h.cfg.InstancesDir + " has less than 2048 MiB free: enlarge its volume or delete files"})
 	other := l.spec()
 	other.Image = l.storage.newImage(t, "vhd")
 	_, err := l.d.Create(l.ctx(), other)

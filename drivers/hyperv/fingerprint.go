@@ -17,7 +17,10 @@ import (
 	"github.com/kilonova-cloud/kilonova/plugins/driver"
 )
 
-const fingerprintEvery = 10 * time.Second
+const (
+	fingerprintEvery = 10 * time.Second
+	diskCheck        = "disk"
+)
 
 // facts is what the driver has last learned about the host.
 type facts struct {
@@ -77,7 +80,8 @@ func (h *host) fingerprint(ctx context.Context, last *driver.Fingerprint) *drive
 	}
 	var blocking, others []string
 	for _, check := range f.Checks {
-		if !check.Passed && check.Blocks == driver.AbilityInstances {
+		// A full disk only stops new instances. The agent does not reconcile the guests of an unhealthy driver.
+		if !check.Passed && check.Blocks == driver.AbilityInstances && check.Name != diskCheck {
 			blocking = append(blocking, check.Text)
 		} else if !check.Passed {
 			others = append(others, check.Text)
@@ -157,7 +161,7 @@ func (h *host) checkDisk() driver.HostCheck {
 		err = fmt.Errorf("%s has less than %d MiB free: enlarge its volume or delete files", h.cfg.InstancesDir,
 			full.Reserve>>20)
 	}
-	return outcome("disk", h.cfg.InstancesDir+" has room", err, driver.AbilityInstances, "")
+	return outcome(diskCheck, h.cfg.InstancesDir+" has room", err, driver.AbilityInstances, "")
 }
 
 func (h *host) checkQemuImg() driver.HostCheck {

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/kilonova-cloud/kilonova/plugins/atomicfile"
@@ -107,7 +106,7 @@ func (r *Records) write(instanceID string, now record) error {
 	if r.dir != "" {
 		if err := r.replace(instanceID, now); err != nil {
 			kind := driver.KindInternal
-			if errors.Is(err, syscall.ENOSPC) {
+			if diskspace.IsFull(err) {
 				kind = driver.KindExhausted
 			}
 			return driver.Errorf(kind, "write the fencing record of instance %s: %v", instanceID, err)

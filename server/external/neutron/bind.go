@@ -1,6 +1,7 @@
 package neutron
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -220,11 +221,12 @@ func (b *binder) prepare(ctx context.Context, p *Port) error {
 	// The binding's profile becomes that of the port when it is activated.
 	err := b.a.call(ctx, http.MethodPost, bindingsOf(p),
 		map[string]any{"binding": map[string]any{"host": b.host, "profile": p.profileFor("")}}, &answer)
-	if structs.IsKind(err, structs.KindConflict) { // made by an earlier attempt
-		var found *binding
-		if found, err = b.find(ctx, p); found != nil {
-			answer.Binding = *found
+	if structs.IsKind(err, structs.KindConflict) { // an earlier attempt may have made it
+		found, findErr := b.find(ctx, p)
+		if found == nil {
+			return cmp.Or(findErr, err)
 		}
+		answer.Binding, err = *found, nil
 	}
 	p.VIFType, p.VIFDetails = answer.Binding.VIFType, answer.Binding.VIFDetails
 	if err == nil && p.bound() {

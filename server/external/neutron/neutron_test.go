@@ -2,12 +2,14 @@ package neutron_test
 
 import (
 	"context"
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/coretest"
 	"github.com/kilonova-cloud/kilonova/nomadlike/duty/dutytest"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
@@ -15,6 +17,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
 	"github.com/kilonova-cloud/kilonova/server/external/neutron"
 	"github.com/kilonova-cloud/kilonova/server/external/neutron/neutrontest"
+	"github.com/kilonova-cloud/kilonova/server/external/serviceuser"
 )
 
 // harness is an instance on a host with one port that was made for it and one that was given.
@@ -113,6 +116,20 @@ func TestLiveMigration(t *testing.T) {
 	require.Equal(t, "host-2", h.server.Get("ports", h.made)["binding:host_id"])
 	require.Equal(t, []string{"host-2"}, h.server.Bindings(h.made))
 	require.Equal(t, neutrontest.Object{"own": true}, h.profile())
+}
+
+func TestLiveMigrationSaysThatItAwaitsTheTakeOver(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t)
+	_, err := h.bind("host-1", instances.BindPortsRequest{})
+	require.NoError(t, err)
+	h.core.Write(backups.Restored)
+	h.client = neutron.New(neutron.Config{Endpoint: h.server.URL,
+		Transport: serviceuser.UntilTakeOver(&http.Transport{DisableKeepAlives: true}, h.core.Stale),
+		Account: serviceuser.Account{AuthURL: h.server.URL + "/v3", Username: "kilonova", Password: "secret",
+			Project: "service"}})
+	_, err = h.bind("host-2", instances.BindPortsRequest{Prepare: true})
+	require.ErrorContains(t, err, "operator take-over")
 }
 
 func (h *harness) profile() any { return h.server.Get("ports", h.made)["binding:profile"] }

@@ -36,7 +36,11 @@ func (h *host) boundConsoleLogs() {
 	}
 }
 
+// boundConsoleLog cuts one log. The sweep and the console of a container both call it, and two cuts at once would
+// each remove the surplus that they have measured.
 func (h *host) boundConsoleLog(path string) {
+	h.cuttingLog.Lock()
+	defer h.cuttingLog.Unlock()
 	if err := boundLog(path, int64(h.cfg.ConsoleLogKiB)<<10); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		h.log.Warn("console log cannot be shortened", "path", path, "error", err)
 	}

@@ -7,9 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/drivers/libvirt/disktool"
@@ -56,6 +58,24 @@ func TestBoundLog(t *testing.T) {
 		for i, got := range lines {
 			require.Equal(t, strings.TrimSpace(line(20001-len(lines)+i)), string(got), name)
 		}
+	}
+}
+
+func TestConcurrentCutsLeaveHalfOfTheLog(t *testing.T) {
+	t.Parallel()
+	const limit = 256 << 10
+	h := &host{cfg: &Config{ConsoleLogKiB: limit >> 10}, log: hclog.NewNullLogger()}
+	path := filepath.Join(t.TempDir(), "console.log")
+	for range 20 {
+		require.NoError(t, os.WriteFile(path, make([]byte, limit+collapseUnit), 0o600))
+		var cuts sync.WaitGroup
+		for range 4 {
+			cuts.Go(func() { h.boundConsoleLog(path) })
+		}
+		cuts.Wait()
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		require.EqualValues(t, limit/2, info.Size())
 	}
 }
 

@@ -58,6 +58,7 @@ type host struct {
 	opened      openDisks
 	turns       turns
 	scratchLeft atomic.Bool // see sweepScratch
+	cuttingLog  sync.Mutex  // see boundConsoleLog
 
 	events       *hub.Hub[*driver.Event]
 	fingerprints *hub.Hub[*driver.Fingerprint]

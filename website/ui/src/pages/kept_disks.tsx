@@ -120,7 +120,7 @@ const Disks = ({ rows }: { rows: KeptDisk[] }) => (
     search={({ id, name, instance_id, job }) => [id, name, instance_id, job]}
     empty={<Empty text="No kept disks. When the cluster gives an instance blank disks, the old ones appear here." />}
     columns={{
-      Instance: (row) => <NameIn item={row} project={row.project_id} />,
+      Name: (row) => <NameIn item={row} project={row.project_id} />,
       State: (row) => <State is={row.status} />,
       Disks: diskNames,
       Size: (row) => row.size_gib > 0 && gibibytes(row.size_gib),

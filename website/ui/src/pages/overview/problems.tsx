@@ -57,11 +57,12 @@ function pageOf({ kind, subject, project_id }: CloudProblem): string | undefined
     case "run":
       return href("jobs", subject) + query({ project: foreign && project_id });
     case "volume":
-      return href("volumes") + everywhere;
+      return href(kind === "volume-kept" ? "kept-disks" : "volumes") + everywhere;
     case "objects":
       return foreign ? undefined : href("buckets", subject);
     case "backup":
       return (/overdue|skipped|policy/.test(kind) ? href("backups", "policies") : href("backups")) + everywhere;
+    case "cover":
     case "disks":
       return href("kept-disks") + everywhere;
     case "balancer":

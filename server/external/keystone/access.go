@@ -32,8 +32,6 @@ func (a *Authenticator) HasAccess(ctx context.Context, user structs.UserID, proj
 	case errors.Is(err, errNoReader):
 		return false, structs.Errorf(structs.KindForbidden, "in Keystone, %v: run `openstack role add --user %s "+
 			"--system all reader`", err, a.cfg.Username)
-	case errors.Is(err, errLogin):
-		return false, structs.Errorf(structs.KindForbidden, "cannot ask Keystone about users: %v", err)
 	}
 	return false, structs.Errorf(structs.KindUnavailable, "cannot ask Keystone about user %s: %s", user,
 		serviceuser.Reason(err))

@@ -27,6 +27,10 @@ func AsideID(id structs.VolumeID, host structs.HostID, generation uint64) (struc
 	return structs.VolumeID(other.String()), nil
 }
 
+// asideKey names the key that a volume had when it was restored. The volume itself can get another one afterwards, from
+// a backup of another volume.
+func asideKey(id structs.VolumeID) string { return string(id) + "/aside" }
+
 // keepAside makes a kept volume of an unknown copy, and reports whether it has. That needs the volume of which the
 // copy was set aside, because only its record has the owner and the key. No quota applies: the data is there already.
 func keepAside(tx *state.Txn, c *backups.UnknownCopy, now structs.Time) bool {
@@ -51,7 +55,7 @@ func keepAside(tx *state.Txn, c *backups.UnknownCopy, now structs.Time) bool {
 		ImageMetadata: of.ImageMetadata}
 	if v.Encrypted {
 		v.KeyID = derivedID(of.KeyID, v.ID)
-		setPassphrase(tx, v.ID, passphrase(tx, of.ID))
+		setPassphrase(tx, v.ID, passphrase(tx, asideKey(of.ID)))
 	}
 	v.overrule(tx)
 	putVolume(tx, v, now)

@@ -118,6 +118,7 @@ func Renew(tx *state.Txn, v *Volume, from *SavedDisk, sizeGiB int64, requestID s
 	v.overrule(tx)
 	if !v.NeverCreated() && settings.Reached(tx, fsm.FormatKeeping) {
 		v.Renewed = v.Generation
+		setPassphrase(tx, asideKey(v.ID), passphrase(tx, v.ID))
 	}
 	v.Copies, v.Engine = nil, ""
 	v.Status, v.Migration = Creating, ""

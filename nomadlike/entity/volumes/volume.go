@@ -234,6 +234,7 @@ func removeVolume(tx *state.Txn, id structs.VolumeID) {
 	}
 	removeTransfer(tx, id)
 	keyTable.Delete(tx, string(id))
+	keyTable.Delete(tx, asideKey(id))
 	keptRootTable.Delete(tx, string(id))
 	old := volumeTable.Delete(tx, string(id))
 	if account(tx, old, nil); old != nil {

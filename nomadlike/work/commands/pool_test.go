@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/scheduler"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/work/commands"
@@ -53,4 +54,19 @@ func TestDisksInCephWaitForTheTakeOver(t *testing.T) {
 		_, err := w.start(id, instances.OpEvacuate)
 		require.NoError(t, err)
 	}
+}
+
+func TestPortsOfNeutronWaitForTheTakeOver(t *testing.T) {
+	t.Parallel()
+	w, id := activeInstance(t)
+	commit(w, networks.ExternalReserve, &networks.ExternalReserveRequest{IDs: []string{string(id)}})
+	w.Write(func(tx *state.Txn) {
+		require.NoError(t, networks.ConnectExternal(tx, id, []networks.ExternalPort{{ID: "port"}}))
+	})
+	w.restore(t)
+	w.reportGuests(secondHost)
+	w.lose(firstHost)
+	w.forceDown(t, firstHost, true)
+	_, err := w.start(id, instances.OpEvacuate)
+	require.ErrorContains(t, err, "operator take-over")
 }

@@ -5,7 +5,9 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/backups"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/instances"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/networks"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
+	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/state"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
@@ -29,23 +31,33 @@ func requireReports(tx *state.Txn, ins *instances.Instance, t *operation.Table) 
 		"`kilonova host fence`.", t.Action, ins.ID, h.ID)
 }
 
-// requireTakeOver refuses to evacuate an instance of a restored state whose local disks may be in Ceph. The new host
+// requireTakeOver refuses to evacuate an instance that a restored cloud may share with the real one. With ports or
+// volumes of external services, the evacuation would fail on its way.
+func requireTakeOver(r state.Reader, ins *instances.Instance) error {
+	if !backups.AwaitsTakeOver(r) {
+		return nil
+	}
+	external := len(networks.ExternalPorts(r, ins.ID)) + len(slices.Collect(volumes.InstanceExternalDisks(r, ins.ID)))
+	if external == 0 && !mayShareDisksInCeph(r, ins) {
+		return nil
+	}
+	return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: this cloud was restored, and another "+
+		"one may still use its disks or ports. If this is the real cloud, an administrator runs "+
+		"`kilonova operator take-over`.", ins.ID)
+}
+
+// mayShareDisksInCeph reports whether an instance of a restored state may have its local disks in Ceph. The new host
 // would take a snapshot of them, which can shut out the guest of the real cloud. No other work touches the images of
 // another cloud: a host changes and removes only those that have its own note.
-func requireTakeOver(r state.Reader, ins *instances.Instance) error {
-	if !backups.AwaitsTakeOver(r) || !ins.FromBackup(r) || !ins.HasLocalDisks() {
-		return nil
+func mayShareDisksInCeph(r state.Reader, ins *instances.Instance) bool {
+	if !ins.FromBackup(r) || !ins.HasLocalDisks() {
+		return false
 	}
 	hosts := []*instances.Host{instances.GetHost(r, ins.HostID)}
 	if hosts[0] == nil { // the deleted host may have had the pool of any other
 		hosts = slices.Collect(instances.Hosts(r))
 	}
-	if !slices.ContainsFunc(hosts, func(h *instances.Host) bool { return h.KeepsDisksOf(ins) }) {
-		return nil
-	}
-	return structs.Errorf(structs.KindConflict, "Cannot 'evacuate' instance %s: this cloud was restored, and another "+
-		"one may still use its disks in Ceph. If this is the real cloud, an administrator runs "+
-		"`kilonova operator take-over`.", ins.ID)
+	return slices.ContainsFunc(hosts, func(h *instances.Host) bool { return h.KeepsDisksOf(ins) })
 }
 
 // postponedStart is an instance that was starting, or that its host stopped at the end of a lease. It

@@ -44,7 +44,7 @@ func (c *Client) JobLogWith(ctx context.Context, name, slot string, o LogOptions
 	query := url.Values{}
 	for key, value := range map[string]any{"console": o.Console, "version": o.Version, "instance": o.InstanceID,
 		"offset": o.Offset, "tail": o.Tail} {
-		if !reflect.ValueOf(value).IsZero() { // older servers know none of them
+		if !reflect.ValueOf(value).IsZero() {
 			query.Set(key, fmt.Sprint(value))
 		}
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	Servers func() []string
 	// Gossiped, if set, returns those that gossip considers alive. Servers may have more.
 	Gossiped func() []string
+	// CheckServers, if set, returns an error while hosts must not register with the servers.
+	CheckServers func() error
 	// Advertise is this agent's RPC address.
 	Advertise string
 	Version   string

@@ -472,6 +472,11 @@ func (h *Host) knownCapabilities() *driver.Capabilities {
 // doRegister registers the host. epoch is that of this session, or 0 to take over the host from any
 // other session.
 func (h *Host) doRegister(ctx context.Context, fp *driver.Fingerprint, epoch uint64) error {
+	if check := h.c.cfg.CheckServers; check != nil {
+		if err := check(); err != nil {
+			return err
+		}
+	}
 	caps, err := h.capabilities(ctx, fp)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/api/cloud"
 	"github.com/kilonova-cloud/kilonova/command/setup"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/version"
 )
 
@@ -144,7 +145,19 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.native, nil
+	return c.native, requireRelease(ctx, c.native)
+}
+
+// requireRelease refuses a server from before the previous release. Only administrators may read a server's version,
+// so it asks for a route that is new in that release. Any other failure is left to the command.
+func requireRelease(ctx context.Context, client *api.Client) error {
+	lacks := func(path string) bool {
+		return api.IsStatus(client.In("").Call(ctx, http.MethodHead, path, nil, nil), http.StatusNotFound)
+	}
+	if !lacks("/v1/openapi.json") || lacks("/v1/agent/health") { // without both, it is no server at all
+		return nil
+	}
+	return fsm.TooOld("server", client.Address())
 }
 
 // anonymous returns a client of the agent's own API without credentials.

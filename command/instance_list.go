@@ -83,7 +83,7 @@ func (c *instanceList) run(ctx context.Context, s *session, _ []string) error {
 
 // onDownHosts returns the ids of the instances whose hosts are down, which the Compute API hides from users.
 func (c *instanceList) onDownHosts(ctx context.Context, client *api.Client) map[string]bool {
-	// The list must also work with an older server, and with credentials that are limited to the Compute API.
+	// The list must also work with credentials that are limited to the Compute API.
 	found, _ := client.Instances(ctx, api.InstanceFilter{HostDown: true, AllProjects: c.options.AllTenants})
 	ids := map[string]bool{}
 	for _, i := range found {

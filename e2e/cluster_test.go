@@ -153,6 +153,9 @@ func (f *fleet) bootstrap() {
 func (f *fleet) adminCommand(a *agent, args ...string) *exec.Cmd {
 	bin, err := binary()
 	require.NoError(f.t, err)
+	if a.runsOlderRelease() {
+		bin = a.bin
+	}
 	cmd := exec.CommandContext(f.t.Context(), bin, args...)
 	credentials := []string{"OS_USERNAME=admin", "OS_PASSWORD=" + f.password, "OS_PROJECT_NAME=admin",
 		"OS_USER_DOMAIN_NAME=Default", "OS_PROJECT_DOMAIN_NAME=Default"}

@@ -85,6 +85,12 @@ func eachReleaseFrom(t *testing.T, first string, test func(t *testing.T, dir str
 // isLatest reports whether dir, a folder from buildCommit, has the build of the latest release.
 func isLatest(t *testing.T, dir string) bool { return dir == buildCommit(t, released.Latest()) }
 
+// runsOlderRelease reports whether the agent is from before the latest release. This command line refuses those.
+func (a *agent) runsOlderRelease() bool {
+	commit := filepath.Base(filepath.Dir(a.bin))
+	return slices.Contains(released.Commits(), commit) && commit != released.Latest()
+}
+
 // upgradeAtOnce stops all agents, and starts them with this program. That works from every release.
 func (f *fleet) upgradeAtOnce() {
 	f.t.Helper()
@@ -249,4 +255,27 @@ func testReleasedData(t *testing.T, dir string) {
 	for _, name := range []string{"data", "restored"} {
 		require.Equal(t, "volume", r.shell.run("head -c 6 "+r.attach(name)), name)
 	}
+}
+
+// The command line and a host refuse the servers of the release before the latest, and name the upgrade step.
+func TestOlderServersAreRefused(t *testing.T) {
+	commits := released.Commits()
+	old := filepath.Join(buildCommit(t, commits[len(commits)-2]), "kilonova")
+	t.Parallel()
+	f := fleetSpec{clients: 1, lease: 2 * time.Minute, each: func(a *agent) { a.bin = old },
+		clientBlock: func(int) string { return "drivers = [\"fake\"]\n" },
+		clientFile:  func(int) string { return "" }}.start(t)
+	const step = "install " + fsm.PreviousRelease + " there first"
+	present, err := binary()
+	require.NoError(t, err)
+	status := f.adminCommand(f.servers[0], "status")
+	status.Path = present
+	out, err := status.CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), step)
+
+	host := f.clients[0]
+	host.bin = ""
+	host.restart()
+	host.waitLog(step)
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -56,7 +55,6 @@ func New(cfg Config) (*Agent, error) {
 		applied: make(chan struct{}, 1), fenced: make(chan struct{}), checkTimeout: checkTimeout}
 	if cfg.Dir != "" {
 		a.journal.path = filepath.Join(cfg.Dir, journalFile)
-		_ = os.Remove(filepath.Join(cfg.Dir, "view")) // of older agents, which would restore it after a downgrade
 	}
 	a.facts.Tunnel = cfg.Tunnel
 	a.facts.Physical = slices.Sorted(maps.Keys(cfg.BridgeMappings))

@@ -134,7 +134,7 @@ func (l *lab) follow(feed *viewfeed.Feed, hosts []*labHost) (await func()) {
 	for _, h := range hosts {
 		followers.Go(func() {
 			received := &networks.HostView{}
-			req := networks.WatchRequest{HostSession: networks.HostSession{HostID: h.id}, Edits: true}
+			req := networks.WatchRequest{HostSession: networks.HostSession{HostID: h.id}}
 			for sent := range feed.Changes(l.t.Context(), req) {
 				var change networks.HostViewChange
 				data, err := structs.Encode(sent)

@@ -88,7 +88,7 @@ func (a *agent) clientConfig(dir string) (client.Config, error) {
 		a.logger.Warn("cannot remove files of earlier snapshots", "dir", scratch, "error", err)
 	}
 	return client.Config{RPC: a.rpc, Pool: a.pool, Servers: a.servers, Gossiped: a.member.Gossiped,
-		Advertise: a.rpcAddr, Version: version.Get().Version,
+		CheckServers: a.member.CheckServers, Advertise: a.rpcAddr, Version: version.Get().Version,
 		Images: images, OpenImage: images.cache.OpenOrigin, Prune: images.prune, Upload: images.upload,
 		Scratch: scratch, Clock: wall, HardwareNotes: filepath.Join(dir, "hardware"),
 		SecretKey: a.config.Gossip.Key, TrustPeers: a.trustMigrationPeers, Logger: a.logger}, nil

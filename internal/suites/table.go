@@ -113,8 +113,11 @@ var table = []suite{
 	{
 		name:  "releases",
 		setup: []string{build},
-		steps: []step{{name: "data", command: e2e + "-all-releases", tests: "^TestReleased(Data|Jobs)",
-			data: guestData + "internal/released/commits e2e/released-jobs/"}},
+		steps: []step{
+			{name: "data", command: e2e + "-all-releases", tests: "^TestReleased(Data|Jobs)",
+				data: guestData + "internal/released/commits e2e/released-jobs/"},
+			{name: "e2e", command: e2e, tests: "^TestOlderServers", data: "internal/released/commits"},
+		},
 	},
 	{
 		name:  "tempest",

@@ -48,8 +48,7 @@ func requireRelease(role, name string, knows fsm.Format) error {
 	if knows >= fsm.FormatPrevious {
 		return nil
 	}
-	return structs.Errorf(structs.KindNotSupported, "%s %s runs a release that is too old: install %s there first",
-		role, name, fsm.PreviousRelease)
+	return fsm.TooOld(role, name)
 }
 
 var errOldCluster = structs.Errorf(structs.KindUnavailable,

@@ -38,9 +38,6 @@ func (s *Server) guestGet(ctx context.Context, req *instances.GuestRequest) (*gu
 	if err != nil {
 		return nil, err
 	}
-	if ins.GuestOptions().Restricts() && !req.KnowsOptions { // with any other error it would use its last answer
-		return nil, structs.Errorf(structs.KindNotFound, "instance %s needs a newer agent on its host", ins.ID)
-	}
 	g := guestdata.Of(ins, guestdata.Interfaces(r, ins.ID))
 	g.AddVolumes(r)
 	g.AddRunner(r, ins)

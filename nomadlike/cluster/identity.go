@@ -48,7 +48,7 @@ func (l *identityLease) renew(asked time.Time) {
 }
 
 func (l *identityLease) grant(addr string) {
-	if addr == "" { // an older server, or one without state
+	if addr == "" { // a server without state
 		return
 	}
 	l.mu.Lock()

@@ -61,6 +61,12 @@ const (
 // PreviousRelease is the oldest release whose agents work together with this program.
 const PreviousRelease = "0.2.0"
 
+// TooOld returns the refusal of a server or host from before PreviousRelease.
+func TooOld(role, name string) error {
+	return structs.Errorf(structs.KindNotSupported, "%s %s runs a release that is too old: install %s there first",
+		role, name, PreviousRelease)
+}
+
 // typeFormats has the formats that introduced the types which FormatPrevious lacks.
 var typeFormats = map[Type]Format{}
 

@@ -36,7 +36,7 @@ type IdentitiesChanged struct {
 // ReadIndexResponse is the answer to a ReadIndexRequest.
 type ReadIndexResponse struct {
 	Index uint64 `codec:"i"`
-	Term  uint64 `codec:"t,omitempty"` // Raft term; 0 from an older server
+	Term  uint64 `codec:"t,omitempty"` // Raft term
 }
 
 // RaftRemovePeerRequest removes a server from the Raft configuration. It fails with KindNotFound if
@@ -68,9 +68,8 @@ type ServerIdentity struct {
 	Check     StateHash     `codec:"c"`           // result of its newest state check
 	RootKey   string        `codec:"k,omitempty"` // name of its root key
 	// UnreachedTerm is the Raft term whose leader the server cannot call, or 0.
-	UnreachedTerm uint64 `codec:"unreached,omitempty"`
-	// Images is empty if the server's program is too old to report it.
-	Images ImageCopies `codec:"images,omitempty"`
+	UnreachedTerm uint64      `codec:"unreached,omitempty"`
+	Images        ImageCopies `codec:"images,omitempty"`
 	// BadDisk is set if writes to its disk fail, hang or take seconds.
 	BadDisk bool `codec:"disk,omitempty"`
 	// DiskTotal and DiskFree are the bytes of its data directory's file system, or 0 if they are unknown.

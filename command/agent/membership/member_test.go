@@ -39,6 +39,18 @@ func TestMachinesHaveTheHostsOfTheGossipPool(t *testing.T) {
 	require.ElementsMatch(t, []string{"server:4747", own.Addr(), other.Addr()}, m.Machines())
 }
 
+func TestHostRefusesOnlyAClusterOfOldServers(t *testing.T) {
+	t.Parallel()
+	for versions, refused := range map[string]bool{"": false, "0.1.0": true, "0.1.0 0.1.0": true, "0.1.0 0.2.0": false,
+		"0.10.0": false} {
+		var servers []gossip.Member
+		for _, version := range strings.Fields(versions) {
+			servers = append(servers, gossip.Member{Name: "one", Tags: gossip.Tags{Version: version}})
+		}
+		require.Equal(t, refused, requireRelease(servers) != nil, versions)
+	}
+}
+
 func TestClientKeepsServersAndKeyring(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Dir: Dir(t.TempDir()), GossipKey: newKey()}

@@ -5,6 +5,10 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"golang.org/x/mod/semver"
+
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
+	"github.com/kilonova-cloud/kilonova/nomadlike/gossip"
 	"github.com/kilonova-cloud/kilonova/nomadlike/rpc"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
@@ -72,6 +76,24 @@ func (m *Member) Gossiped() (addrs []string) {
 		}
 	}
 	return shuffled(addrs)
+}
+
+// CheckServers returns an error if all live servers are from before the previous release. Otherwise the newer ones
+// refuse the older ones, and a single agent that forges gossip must not keep hosts out.
+func (m *Member) CheckServers() error {
+	g := m.gossip.Load()
+	if g == nil { // the server process of a split agent is this program
+		return nil
+	}
+	return requireRelease(g.Servers())
+}
+
+func requireRelease(servers []gossip.Member) error {
+	isNew := func(s gossip.Member) bool { return semver.Compare("v"+s.Tags.Version, "v"+fsm.PreviousRelease) >= 0 }
+	if len(servers) == 0 || slices.ContainsFunc(servers, isNew) {
+		return nil
+	}
+	return fsm.TooOld("server", servers[0].Name)
 }
 
 // peers returns the sorted RPC addresses of the Raft peers, with or without a vote.

@@ -34,7 +34,7 @@ type host struct {
 }
 
 // follow starts hosts in a synctest bubble. Every second one is connected to a physical network. The
-// third one does not know edits, the fifth one asks for no peers, and the sixth one for checked ports.
+// fifth one asks for no peers, and the sixth one for checked ports.
 func follow(t *testing.T, m *fsmtest.Machine, n int) (hosts []*host, ids []structs.HostID) {
 	f := New(m.Store)
 	for i := range n {
@@ -46,9 +46,8 @@ func follow(t *testing.T, m *fsmtest.Machine, n int) (hosts []*host, ids []struc
 		require.NoError(t, fsmtest.Propose(m, networks.AgentRegister, &networks.AgentRegisterRequest{Agent: a}))
 		go func() {
 			for change := range f.Changes(t.Context(), networks.WatchRequest{
-				HostSession: networks.HostSession{HostID: h.id}, Edits: i != 2, NoPeers: h.noPeers,
+				HostSession: networks.HostSession{HostID: h.id}, NoPeers: h.noPeers,
 				OnlyChecked: h.checked}) {
-				assert.False(t, i == 2 && len(change.NetworkEdits)+len(change.GroupEdits) > 0)
 				h.receive(t, change)
 			}
 		}()
@@ -206,7 +205,7 @@ func TestSlowHost(t *testing.T) {
 		n.AddPorts(ids[0], 1)
 		slow := &host{id: ids[0], view: &networks.HostView{}}
 		cursor := cache.Open(m.Store.Snapshot(), networks.WatchRequest{
-			HostSession: networks.HostSession{HostID: slow.id}, Edits: true}, func(bool) {})
+			HostSession: networks.HostSession{HostID: slow.id}}, func(bool) {})
 		slow.receive(t, cursor.Next(m.Store.Snapshot()))
 		for range 100 {
 			port := n.AddPorts(ids[1], 1)[0]
@@ -275,7 +274,7 @@ func TestHostsAtDifferentPositions(t *testing.T) {
 		for _, id := range ids {
 			h := &host{id: id, view: &networks.HostView{}}
 			cursor := cache.Open(m.Store.Snapshot(), networks.WatchRequest{
-				HostSession: networks.HostSession{HostID: id}, Edits: true}, func(bool) {})
+				HostSession: networks.HostSession{HostID: id}}, func(bool) {})
 			reads = append(reads, func() {
 				h.receive(t, cursor.Next(m.Store.Snapshot()))
 				h.requireCurrent(t, m)
@@ -311,7 +310,7 @@ func BenchmarkPeers(b *testing.B) {
 		m.Write(func(tx *state.Txn) { networks.PutAgent(tx, &a) })
 		n.AddPorts(a.HostID, 1)
 		cursors = append(cursors, cache.Open(m.Store.Snapshot(), networks.WatchRequest{
-			HostSession: networks.HostSession{HostID: a.HostID}, Edits: true}, func(bool) {}))
+			HostSession: networks.HostSession{HostID: a.HostID}}, func(bool) {}))
 	}
 	send := func() {
 		for _, c := range cursors {

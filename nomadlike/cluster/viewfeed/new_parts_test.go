@@ -23,7 +23,7 @@ func stallAfterFirstView(t *testing.T, f *Feed, ids []structs.HostID) *atomic.In
 		go func() {
 			first := true
 			for c := range f.Changes(t.Context(), networks.WatchRequest{
-				HostSession: networks.HostSession{HostID: id}, Edits: true}) {
+				HostSession: networks.HostSession{HostID: id}}) {
 				if !first && !c.Empty() {
 					offered.Add(1)
 					<-t.Context().Done()
@@ -95,21 +95,5 @@ func TestRemoteGroupWaitsForTheBudget(t *testing.T) {
 		addRule(t, m, small, big.Group)
 		settle()
 		require.EqualValues(t, 1, offered.Load(), "copies of the large group in flight")
-	})
-}
-
-func TestWholeGroupCountsForHostWithoutEdits(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m, f, ids, big := narrowFeed(t)
-		r := f.open(networks.WatchRequest{HostSession: networks.HostSession{HostID: ids[5]}})
-		defer f.close(r)
-		f.next(r)
-		addRule(t, m, big, "")
-		settle()
-		require.Nil(t, f.nextIfSmall(r))
-		change := f.next(r)
-		require.Len(t, change.Groups, 1)
-		require.GreaterOrEqual(t, len(change.Groups[0].Members), manyPorts)
 	})
 }

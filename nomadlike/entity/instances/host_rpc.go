@@ -244,7 +244,7 @@ type ConsoleOutputResponse struct {
 type GuestRequest struct {
 	networks.HostSession
 	InstanceID structs.InstanceID `codec:"i"`
-	// KnowsOptions says that the host obeys MetadataOptions. Otherwise it gets no guest that they restrict.
+	// Hosts set KnowsOptions for servers of 0.2.0, which would otherwise hide the guests that MetadataOptions restrict.
 	KnowsOptions bool `codec:"o,omitempty"`
 }
 

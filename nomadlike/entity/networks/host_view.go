@@ -209,7 +209,6 @@ type viewBuilder struct {
 	networks map[structs.NetworkID]*HostNetwork
 	routers  map[structs.RouterID]*Router
 	groups   map[structs.SecurityGroupID]*HostGroup
-	noEgress bool // the host would ignore HostRouter.Egress
 }
 
 // boundTo reports whether the port has a binding that the host's network agent has to build.
@@ -442,10 +441,7 @@ func (b *viewBuilder) router(v *Router) HostRouter {
 	if gateway == nil {
 		return h
 	}
-	if h.Egress = hostEgress(b.r, v); len(h.Egress) > 0 && b.noEgress {
-		h.Egress = nil
-		return h // without its gateway, rather than with open subnets
-	}
+	h.Egress = hostEgress(b.r, v)
 	// A gateway without an address is on no host, which would neither translate nor filter its packets.
 	addressed := len(gateway.FixedIPs) > 0
 	h.External = &RouterExternal{NetworkID: v.ExternalID, PortID: gateway.ID, MAC: gateway.MAC,

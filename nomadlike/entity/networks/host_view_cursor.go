@@ -115,22 +115,20 @@ func (v *ViewCursor) Pending() bool { return v.newParts || v.newPeers || len(v.n
 // Like Next, it advances the cache to r.
 func (v *ViewCursor) EstimatePorts(r state.Reader) (ports int) {
 	v.cache.Advance(r)
-	if v.request.NoPeers || !v.newParts && v.request.Edits {
+	if v.request.NoPeers || !v.newParts {
 		return 0
 	}
 	if v.newParts {
 		v.findNeeded(r) // Next does this again, because the state may change until then
 	}
 	for _, n := range v.networks {
-		behind := n.position != n.shared.history.end()
-		if n.needed && (n.sent != n.shared.settings || behind && !v.request.Edits) {
+		if n.needed && n.sent != n.shared.settings {
 			n.shared.loadPeers(r)
 			ports += len(n.shared.ports)
 		}
 	}
 	for _, g := range v.groups {
-		behind := g.sent != g.shared.settings || g.position != g.shared.history.end()
-		if g.needed.members && (g.needsWhole() || behind && !v.request.Edits) {
+		if g.needed.members && g.needsWhole() {
 			g.shared.loadMembers(r)
 			ports += len(g.shared.members)
 		}
@@ -240,13 +238,7 @@ func (v *ViewCursor) updatePorts(r state.Reader) {
 	}
 }
 
-func (v *ViewCursor) hostPort(p portVersion) HostPort {
-	h := p.onHost(v.request.HostID, p.extras)
-	if n := v.cache.networks[p.NetworkID]; !v.request.Restrictions && n != nil && n.settings != nil {
-		h.AdminDown = h.AdminDown || n.settings.Restricts(&h)
-	}
-	return h
-}
+func (v *ViewCursor) hostPort(p portVersion) HostPort { return p.onHost(v.request.HostID, p.extras) }
 
 func (v *ViewCursor) samePort(a, b portVersion) bool {
 	return a.NetworkID == b.NetworkID && a.listed() == b.listed() && samePort(new(v.hostPort(a)), new(v.hostPort(b)))
@@ -377,7 +369,7 @@ func (v *ViewCursor) needRouter(r state.Reader, id structs.RouterID) {
 	if s.needed = true; !s.current {
 		s.now, s.networks, s.current = nil, nil, true
 		if router := GetRouter(r, id); router != nil {
-			b := viewBuilder{r: r, host: v.request.HostID, noEgress: !v.request.Egress}
+			b := viewBuilder{r: r, host: v.request.HostID}
 			s.now, s.networks = new(b.router(router)), b.routerNetworks(router)
 		}
 	}
@@ -437,7 +429,7 @@ func (v *ViewCursor) sendNetwork(r state.Reader, n *sentNetwork, c *ViewMessage)
 		edit = shared.editFor(v.host, n.position, n.ports)
 	}
 	switch {
-	case whole || edit != nil && !v.request.Edits:
+	case whole:
 		network := networkMessage{HostNetwork: *shared.settings}
 		for i, _ := v.findPort(n.id, ""); i < len(v.ports) && v.ports[i].network == n.id; i++ {
 			p := portVersion{GetPort(r, v.ports[i].id), v.ports[i].extras}
@@ -474,7 +466,7 @@ func (v *ViewCursor) sendGroup(r state.Reader, g *sentGroup, c *ViewMessage) {
 		edit = shared.editFor(g.position, newRules)
 	}
 	switch {
-	case whole || edit != nil && !v.request.Edits:
+	case whole:
 		group := *shared.settings
 		if !g.needed.rules {
 			group.Rules = nil

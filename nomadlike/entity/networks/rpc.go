@@ -18,10 +18,9 @@ type ReportPortsRequest struct {
 // starts from an empty view.
 type WatchRequest struct {
 	HostSession
-	Edits bool `codec:"ed,omitempty"` // the client knows NetworkEdit and GroupEdit
-	// Egress says that the client enforces HostRouter.Egress. Otherwise such routers have no gateway in its view.
-	Egress bool `codec:"eg,omitempty"`
-	// Restrictions says that the client knows HostNetwork.Restricts. Otherwise such ports are down in its view.
+	// Hosts set these three for servers of 0.2.0, which would otherwise send a reduced view. Nothing here reads them.
+	Edits        bool `codec:"ed,omitempty"`
+	Egress       bool `codec:"eg,omitempty"`
 	Restrictions bool `codec:"rs,omitempty"`
 	// NoPeers leaves out the ports of other hosts and the members of groups. It is for simulated hosts.
 	NoPeers bool `codec:"np,omitempty"`

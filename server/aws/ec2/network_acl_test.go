@@ -14,7 +14,7 @@ import (
 
 // dropped returns the destinations of the blackholes that hosts get for a VPC.
 func (c networked) dropped(vpc string) (all []string) {
-	for _, b := range c.hostRouter(vpc, true).Blackholes {
+	for _, b := range c.hostRouter(vpc).Blackholes {
 		all = append(all, b.Destination.String())
 	}
 	return all
@@ -112,7 +112,7 @@ func TestClosedSubnetHasNoSecondRouter(t *testing.T) {
 
 	// IPv6 stays closed, but these networks have none.
 	c.do("CreateNetworkAclEntry", allowInbound(first)...)
-	require.Empty(t, c.hostRouter(shortID("vpc", first), true).Egress, "the router has its NAT again")
+	require.Empty(t, c.hostRouter(shortID("vpc", first)).Egress, "the router has its NAT again")
 	require.NoError(t, c.connectByPort(second, closed.NetworkID))
 	c.do("ReplaceNetworkAclEntry", allowInbound(first)...)
 	c.no("UnsupportedOperation", "DeleteNetworkAclEntry", inboundEntry(first)...)

@@ -83,13 +83,13 @@ func TestRoutesToInterfaces(t *testing.T) {
 		}})
 	require.NoError(t, err)
 	require.Equal(t, "[{192.168.0.0/16 10.0.1.77}]", fmt.Sprint(entity(c, vpcs, s.vpc).Routes))
-	require.Empty(t, c.hostRouter(s.vpc, true).Blackholes)
+	require.Empty(t, c.hostRouter(s.vpc).Blackholes)
 
 	c.do("DeleteNetworkInterface", "NetworkInterfaceId", one)
 	require.Empty(t, entity(c, vpcs, s.vpc).Routes)
-	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 2)
+	require.Len(t, c.hostRouter(s.vpc).Blackholes, 2)
 	c.do("DeleteRoute", "RouteTableId", main, "DestinationCidrBlock", "192.168.0.0/16")
-	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 1, "only the subnet of the other table")
+	require.Len(t, c.hostRouter(s.vpc).Blackholes, 1, "only the subnet of the other table")
 }
 
 func TestIPv6Blocks(t *testing.T) {
@@ -128,7 +128,7 @@ func TestRouteThatTheNetworkAPIHasRemovedIsNotActive(t *testing.T) {
 	require.NoError(t, err)
 	c.wantEgress(s.vpc, "10.0.1.0/24 floating", "10.0.2.0/24 none")
 	require.Contains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
-	require.Len(t, c.hostRouter(s.vpc, true).Blackholes, 1)
+	require.Len(t, c.hostRouter(s.vpc).Blackholes, 1)
 	c.do("ReplaceRoute", route...)
 	require.NotContains(t, c.do("DescribeRouteTables").all("state"), "blackhole")
 }

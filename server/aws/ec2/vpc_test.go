@@ -107,15 +107,15 @@ func entity[T any](c networked, k *kind[T], id string) *T {
 	return v
 }
 
-// hostRouter returns a VPC's router as its gateway host gets it. knows says that the host enforces egress modes.
-func (c networked) hostRouter(vpc string, knows bool) *networks.HostRouter {
+// hostRouter returns a VPC's router as its gateway host gets it.
+func (c networked) hostRouter(vpc string) *networks.HostRouter {
 	router, h := entity(c, vpcs, vpc), instances.HostByName(c.Core.Stale(), "host-a")
 	_, err := networks.RouterGatewayHost.Propose(c.t.Context(), c.Core,
 		&networks.RouterGatewayHostRequest{ID: router.ID,
 			HostID: h.ID, Generation: router.GatewayGeneration})
 	require.NoError(c.t, err)
 	cursor := networks.NewViewCache().Open(c.Core.Stale(),
-		networks.WatchRequest{HostSession: networks.HostSession{HostID: h.ID}, Egress: knows}, func(bool) {})
+		networks.WatchRequest{HostSession: networks.HostSession{HostID: h.ID}}, func(bool) {})
 	defer cursor.Close()
 	routers := cursor.Next(c.Core.Stale()).Routers
 	return &routers[slices.IndexFunc(routers, func(r networks.HostRouter) bool { return r.ID == router.ID })]
@@ -125,7 +125,7 @@ func (c networked) hostRouter(vpc string, knows bool) *networks.HostRouter {
 func (c networked) wantEgress(vpc string, want ...string) {
 	c.t.Helper()
 	var got []string
-	for _, e := range c.hostRouter(vpc, true).Egress {
+	for _, e := range c.hostRouter(vpc).Egress {
 		got = append(got, strings.TrimSpace(fmt.Sprint(e.Subnet, " ", e.Mode, " ", addressText(e.Address))))
 	}
 	require.ElementsMatch(c.t, want, got)
@@ -297,8 +297,7 @@ func TestNetworkAPIsResourcesAppear(t *testing.T) {
 	c.setHostFormat(fsm.FormatAWS)
 	c.do("DeleteRoute", everywhere...)
 	c.wantEgress(vpc, "10.7.1.0/24 none")
-	require.Empty(t, c.hostRouter(vpc, true).FloatingIPs)
-	require.Nil(t, c.hostRouter(vpc, false).External)
+	require.Empty(t, c.hostRouter(vpc).FloatingIPs)
 }
 
 // everything makes one resource of each kind, with tags, and returns their ids by prefix.
@@ -476,10 +475,10 @@ func TestGatewayWithoutAnAddressIsOnNoHost(t *testing.T) {
 	router := neutron(c, c.member, c.o.Network.Routers, networks.RouterSpec{Router: networks.Router{ExternalID: bare}})
 	c.neutronSubnet(router.ID, "10.0.0.0/24")
 	neutron(c, c.admin, c.o.Network.Subnets, subnetSpec(bare, "10.0.0.0/16")) // it overlaps, and so gives no address
-	gateway := c.hostRouter(vpcs.id(router), true).External
+	gateway := c.hostRouter(vpcs.id(router)).External
 	require.False(t, gateway.Here)
 	require.Zero(t, gateway.Tunnel)
 
 	neutron(c, c.admin, c.o.Network.Subnets, subnetSpec(bare, "203.0.113.0/24"))
-	require.True(t, c.hostRouter(vpcs.id(router), true).External.Here)
+	require.True(t, c.hostRouter(vpcs.id(router)).External.Here)
 }

@@ -41,8 +41,8 @@ func TestQoS(t *testing.T) {
 	port := c.make(admin, "port", `"project_id": "p1", "binding:host_id": "host1", "network_id": "`+n+`"`)
 	require.Equal(t, id, c.get(member, "/ports/"+port).json("port")["qos_network_policy_id"], "the default")
 	cache, seen := networks.NewViewCache(), &networks.HostView{}
-	cursor := cache.Open(c.core.Stale(), networks.WatchRequest{HostSession: networks.HostSession{HostID: h.ID},
-		Edits: true, Restrictions: true}, func(bool) {})
+	cursor := cache.Open(c.core.Stale(), networks.WatchRequest{HostSession: networks.HostSession{HostID: h.ID}},
+		func(bool) {})
 	limits := func() *networks.Limits {
 		seen = follow(t, seen, cursor.Next(c.core.Stale()))
 		return seen.Networks[0].Ports[0].Limits
@@ -54,9 +54,6 @@ func TestQoS(t *testing.T) {
 	rule(manager, "dscp_marking", `"dscp_mark": 0`).want(201)
 	require.Equal(t, &networks.Limits{Ingress: networks.Rates{Bits: networks.Rate{PerSecond: 100}}, Marks: true,
 		Egress: networks.Rates{Packets: networks.Rate{PerSecond: 2, Burst: 1}}}, limits())
-	old := cache.Open(c.core.Stale(), networks.WatchRequest{HostSession: networks.HostSession{HostID: h.ID}},
-		func(bool) {})
-	require.True(t, old.Next(c.core.Stale()).Networks[0].Ports[0].AdminDown, "an older agent keeps the port shut")
 	c.delete(manager, policy).refused(409, "QosPolicyInUse")
 	c.put(member, "/networks/"+n, `{"network": {"qos_policy_id": null}}`).want(200)
 	require.Nil(t, limits())

@@ -12,7 +12,7 @@ type KeptDisk struct {
 	Kind       string `json:"kind"` // local or volume
 	ProjectID  string `json:"project_id"`
 	InstanceID string `json:"instance_id"` // the instance that had the disks, which may be deleted; "" after a restore
-	Name       string `json:"name"`        // the name of that instance, of its slot in a job, or of the restored volume
+	Name       string `json:"name"`        // the name of that instance, of its slot in a job, or of the kept volume
 	Job        string `json:"job,omitempty"`
 	Cause      string `json:"cause"` // evacuation, repair, cover, adoption, replacement, stop or restore
 	// Disks are root, ephemeral0 and ephemeral1, as far as the instance had them. Without any, the host keeps only

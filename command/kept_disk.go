@@ -121,6 +121,9 @@ func (c *keptDiskRestore) run(ctx context.Context, s *session, args []string) er
 		return err
 	}
 	name := c.req.Name
+	if name == "" && disk.Cause == "restore" { // the list has the name of such a volume
+		name = disk.Name
+	}
 	if disk.Kind == "local" {
 		v, err := s.awaitRestoredVolume(ctx, client, restore.VolumeID, c.detach)
 		if err != nil {

@@ -44,7 +44,7 @@ func ofKeptVolumes(rd state.Reader, _ structs.Time) (all []problem) {
 	for k := range volumes.KeptRoots(rd) {
 		if k.Cause == volumes.CauseRestore {
 			all = append(all, problem{key: key{volumeKept, k.ProjectID, string(k.VolumeID)}, since: k.At,
-				what: "A lost host has returned with the data that volume " + k.Slot + " had before its restore",
+				what: "A lost host has returned with newer data of a restored volume, which is kept as " + k.Slot,
 				next: command("kept-disk list"), nextOutside: command("kept-disk list -all-projects")})
 		}
 	}

@@ -51,8 +51,8 @@ func keepAside(tx *state.Txn, c *backups.UnknownCopy, now structs.Time) bool {
 	v.Layout = Layout{ID: c.VolumeID, Store: c.Store, SizeGiB: c.SizeGiB, Generation: c.Generation,
 		Engine: c.HostID, Copies: []Copy{{HostID: c.HostID}}, Encrypted: of.Encrypted}
 	// The name differs, so that commands that name the restored volume go on working.
-	v.Attributes = Attributes{Name: new(fmt.Sprintf("%.240s-before-restore", name)), Bootable: of.Bootable,
-		ImageMetadata: of.ImageMetadata}
+	name = fmt.Sprintf("%.240s-before-restore", name)
+	v.Attributes = Attributes{Name: &name, Bootable: of.Bootable, ImageMetadata: of.ImageMetadata}
 	if v.Encrypted {
 		v.KeyID = derivedID(of.KeyID, v.ID)
 		setPassphrase(tx, v.ID, passphrase(tx, asideKey(of.ID)))

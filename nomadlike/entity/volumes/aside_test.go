@@ -39,7 +39,7 @@ func TestCopyThatWasSetAsideBecomesAKeptVolume(t *testing.T) {
 	}
 	kept := slices.Collect(volumes.KeptRoots(s.read(), "p"))
 	require.Len(t, kept, 1)
-	require.Equal(t, []string{"data", volumes.CauseRestore}, []string{kept[0].Slot, kept[0].Cause})
+	require.Equal(t, []string{"data-before-restore", volumes.CauseRestore}, []string{kept[0].Slot, kept[0].Cause})
 	v := volumes.GetVolume(s.read(), aside(restored).VolumeID)
 	require.Equal(t, []any{"data-before-restore", volumes.Available, int64(2), "west", volumes.Healthy},
 		[]any{*v.Name, v.Status, v.SizeGiB, v.Zone, v.Health(s.read())})

@@ -1599,7 +1599,7 @@ export interface KeptDisk {
   project_id: string;
   /** the instance that had the disks, which may be deleted; "" after a restore */
   instance_id: string;
-  /** the name of that instance, of its slot in a job, or of the restored volume */
+  /** the name of that instance, of its slot in a job, or of the kept volume */
   name: string;
   job?: string;
   /** evacuation, repair, cover, adoption, replacement, stop or restore */

@@ -44,7 +44,7 @@ func (q *request) restoreLost(ctx context.Context, dryRun bool) error {
 		}
 	}
 	if len(all) == 0 {
-		q.notef("Nothing is lost: no instance is on a host that is down, and all volumes have a host that is not fenced.")
+		q.notef("Nothing is lost: no instance or volume depends on a host that is down.")
 	}
 	if err := q.print(all, func(w io.Writer) { table(w, rows) }); err != nil || left == 0 {
 		return err

@@ -65,7 +65,7 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		h := instances.GetHost(rd, ins.HostID)
 		switch {
 		case h == nil || !ins.Counts() || r.begun[string(ins.ID)]:
-		case h.Status == instances.HostDown, instances.Unreported(rd, h.ID):
+		case doesNotAnswer(rd, h):
 			all = append(all, r.instance(ctx, h, ins))
 		case r.brokeOff(ins):
 			all = append(all, conclude(itemOf(instanceSource(ins)), conflict("its restore has broken off: run `kilonova "+
@@ -73,6 +73,11 @@ func (s *Service) RestoreLost(ctx context.Context, caller policy.Caller,
 		}
 	}
 	return append(all, r.replacedDisks(all)...), ctx.Err()
+}
+
+// doesNotAnswer reports whether a host is down, or has not reported since the restore of the state.
+func doesNotAnswer(rd state.Reader, h *instances.Host) bool {
+	return h.Status == instances.HostDown || instances.Unreported(rd, h.ID)
 }
 
 // rescue is one call of RestoreLost.
@@ -189,10 +194,8 @@ func (r *rescue) volume(ctx context.Context, v *volumes.Volume) (item api.LostRe
 		item.BackupID = string(v.Jobs[0].Saved.BackupID)
 		return conclude(item, nil), v.Jobs[0].Number > 1 // the first job is that of a new volume
 	case !commands.VolumeIsLost(r.rd, v):
-		survives := func(h structs.HostID) bool { return !commands.HostIsGone(r.rd, h) }
-		stranded := len(v.Copies) > 0 && v.Status != volumes.Deleting && !slices.ContainsFunc(v.InSync(), survives)
-		return conclude(item, conflict("only a stale copy is left: keep that with `kilonova volume recover`, or restore "+
-			"a backup with -volume")), stranded
+		err := r.checkCopies(v)
+		return conclude(item, err), err != nil
 	case r.begun[item.ID]:
 		item.Status, item.Note = api.LostFailed, "`kilonova volume status "+item.ID+"` shows why"
 		return item, true
@@ -213,6 +216,27 @@ func (r *rescue) volume(ctx context.Context, v *volumes.Volume) (item api.LostRe
 	return conclude(item, err), true
 }
 
+// checkCopies says what to do about a volume that is not lost for certain. It returns nil if a host that answers has
+// a copy in sync, or if the volume needs none.
+func (r *rescue) checkCopies(v *volumes.Volume) error {
+	if len(v.Copies) == 0 || v.Status == volumes.Deleting {
+		return nil
+	}
+	err := conflict("only a stale copy is left: keep that with `kilonova volume recover`, or restore a backup with " +
+		"-volume")
+	for _, id := range v.InSync() {
+		if commands.HostIsGone(r.rd, id) {
+			continue
+		}
+		h := instances.GetHost(r.rd, id)
+		if !doesNotAnswer(r.rd, h) {
+			return nil
+		}
+		err = notFenced(h)
+	}
+	return err
+}
+
 // awaitedVolumes reports whether volumes of an instance are being restored. It returns an error if one cannot be.
 func (r *rescue) awaitedVolumes(ins *instances.Instance) (awaited bool, _ error) {
 	for a := range volumes.InstanceDisks(r.rd, ins.ID) {
@@ -228,7 +252,7 @@ func (r *rescue) awaitedVolumes(ins *instances.Instance) (awaited bool, _ error)
 func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances.Instance) api.LostRestore {
 	item := itemOf(instanceSource(ins))
 	if !commands.HostIsGone(r.rd, h.ID) {
-		return conclude(item, conflict("its host is not fenced: if that is lost, %s", fenceAdvice(h)))
+		return conclude(item, notFenced(h))
 	}
 	if other := instances.AwaitedHost(r.rd); other != nil && ins.FromBackup(r.rd) {
 		return conclude(item, conflict("another host may have a newer guest of it: if that is lost, %s",
@@ -266,6 +290,10 @@ func (r *rescue) instance(ctx context.Context, h *instances.Host, ins *instances
 	}
 	item.RequestID = op.RequestID
 	return conclude(item, r.evacuate(ctx, ins, op))
+}
+
+func notFenced(h *instances.Host) error {
+	return conflict("its host is not fenced: if that is lost, %s", fenceAdvice(h))
 }
 
 func fenceAdvice(h *instances.Host) string {

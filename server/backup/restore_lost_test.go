@@ -210,10 +210,20 @@ func TestLostNeedsAFence(t *testing.T) {
 	c := newCloud(t)
 	id := c.boot()
 	c.backUp(id, "data")
+	spare := c.newVolume()
 	c.core.Write(func(tx *state.Txn) {
 		h := instances.GetHost(tx, c.host).Copy()
 		h.Status = instances.HostDown
 		instances.PutHost(tx, h)
 	})
-	require.Equal(t, map[string]string{string(id): api.LostRefused}, c.restoreLost(api.LostRestoreRequest{}))
+	all, err := c.RestoreLost(c.ctx, root, &api.LostRestoreRequest{})
+	require.NoError(t, err)
+	var listed []string
+	for _, item := range all {
+		require.Equal(t, api.LostRefused, item.Status)
+		require.Contains(t, item.Note, "`kilonova host fence -confirm-off host`")
+		listed = append(listed, item.ID)
+	}
+	attached := slices.Collect(volumes.InstanceDisks(c.core.Stale(), id))[0].VolumeID
+	require.ElementsMatch(t, []string{string(id), string(attached), string(spare)}, listed)
 }

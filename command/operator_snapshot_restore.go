@@ -83,8 +83,8 @@ func noteRestored(s *session, kept string) {
 	} else {
 		s.notef("To return to the former state, run `kilonova operator snapshot restore -kept %s`.", printable(kept))
 	}
-	s.notef("The cloud makes no backups, and deletes nothing in buckets and shared stores, until you run " +
-		"`kilonova operator take-over`.")
+	s.notef("The cloud makes no backups, and deletes nothing in buckets and shared stores.")
+	s.notef("Only if this is the real cloud, and not a copy for practice, run `kilonova operator take-over`.")
 }
 
 // restoreFlags adds the flags that accept the risks of a restore of the state.

@@ -24,8 +24,33 @@ func (s *Service) RunScans(ctx context.Context) {
 	if len(s.Targets.Own) == 0 {
 		return
 	}
-	loop := duty.Loop{Every: scanInterval, Retry: 2 * time.Second, MaxRetry: scanInterval}
+	// A restore or a take-over changes whether this cloud writes to its targets. Round.Watch would miss that after a
+	// failed scan, which is the usual case on a new server.
+	history := s.watchHistory()
+	stop := duty.Go(ctx, func(ctx context.Context) {
+		for history.Wait(ctx) == nil {
+			history = s.watchHistory()
+			s.scanSoon()
+		}
+	})
+	defer stop()
+	loop := duty.Loop{Every: scanInterval, Retry: 2 * time.Second, MaxRetry: scanInterval, Wake: s.scanNow}
 	loop.Run(ctx, func(*duty.Round) error { return s.Scan(ctx) })
+}
+
+// watchHistory returns a set that changes with the next restore or take-over.
+func (s *Service) watchHistory() *state.WatchSet {
+	read := state.NewWatchSet()
+	backups.RestoredAt(s.core.Stale().Watching(read))
+	return read
+}
+
+// scanSoon makes RunScans begin a round, after the present one if there is one.
+func (s *Service) scanSoon() {
+	select {
+	case s.scanNow <- struct{}{}:
+	default:
+	}
 }
 
 // Scan adds the backups that only the targets have, marks those that they have lost, and expires old ones. It also

@@ -7,6 +7,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -46,6 +47,10 @@ type Options struct {
 type Service struct {
 	Options
 	core nomadlike.Core
+	// scanNow begins a round of RunScans.
+	scanNow chan struct{}
+	// refused says for the name of a target whether it has refused the last claim.
+	refused sync.Map
 }
 
 // New returns the service.
@@ -54,7 +59,7 @@ func New(core nomadlike.Core, o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
-	return &Service{Options: o, core: core}
+	return &Service{Options: o, core: core, scanNow: make(chan struct{}, 1)}
 }
 
 // Now returns the time of the server's clock, which may be wrong.

@@ -28,7 +28,36 @@ func (s *Service) claim(ctx context.Context, t *target.Target) error {
 		}
 	}
 	cluster := settings.GetClusterSettings(rd).ClusterID
-	return t.Claim(ctx, target.Writer{Cluster: cluster, RestoredAt: restoredAt.Time()})
+	err = t.Claim(ctx, target.Writer{Cluster: cluster, RestoredAt: restoredAt.Time()})
+	if err == nil || structs.IsKind(err, structs.KindConflict) {
+		s.noteClaim(t, err != nil)
+	}
+	return err
+}
+
+// noteClaim causes a scan when a target begins or ceases to refuse this cloud, so that the status shows it. Further
+// refusals cause none, because the scan claims too.
+func (s *Service) noteClaim(t *target.Target, refused bool) {
+	last, _ := s.refused.Swap(t.Name(), refused)
+	if wasRefused, _ := last.(bool); wasRefused != refused {
+		s.scanSoon()
+	}
+}
+
+// checkTakeOver refuses a take-over that could change nothing: the cloud does not wait for one, and other clusters
+// write to all its used targets.
+func (s *Service) checkTakeOver(ctx context.Context, used []*target.Target) error {
+	rd, err := s.core.Read(ctx)
+	if err != nil || backups.AwaitsTakeOver(rd) || len(used) == 0 {
+		return err
+	}
+	for _, t := range used {
+		if t.CheckCluster(ctx, settings.GetClusterSettings(rd).ClusterID) == nil {
+			return nil
+		}
+	}
+	return conflict("there is nothing to take over: the backup target %q is written by another cluster, and this "+
+		"cloud is no restored copy of it; to make it one, run `kilonova operator backup restore`", used[0].Name())
 }
 
 // TakeOver makes this cloud the writer of its backup targets, image buckets and shared volume stores, in place of any
@@ -48,6 +77,9 @@ func (s *Service) TakeOver(ctx context.Context) error {
 			used = append(used, t)
 		}
 	}
+	if err := s.checkTakeOver(ctx, used); err != nil {
+		return err
+	}
 	if _, err := commands.TakeOver.Propose(ctx, s.core, req); err != nil {
 		return err
 	}
@@ -60,7 +92,8 @@ func (s *Service) TakeOver(ctx context.Context) error {
 		failures = err
 	}
 	if failures != nil {
-		return structs.Errorf(structs.KindOf(failures), "the cloud has taken over, except that %v", failures)
+		return structs.Errorf(structs.KindOf(failures), "the cloud has taken over, but cannot use all its backup "+
+			"targets: %v", failures)
 	}
 	return nil
 }

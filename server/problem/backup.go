@@ -54,8 +54,9 @@ func ofTakeOver(rd state.Reader, _ structs.Time) []problem {
 		return nil
 	}
 	return []problem{{key: key{takeOverPending, "", ""}, next: command("operator take-over"),
-		what: "This cloud was restored. Until it is taken over, it makes no backups, only reads external services, " +
-			"and deletes nothing in backup targets, image buckets and shared stores"}}
+		what: "This cloud was restored, so it makes no backups, only reads external services, and deletes nothing in " +
+			"backup targets, image buckets and shared stores. Take over only if this is the real cloud, and not a " +
+			"copy for practice"}}
 }
 
 // ofUnknownData has one problem for each place with data that the state does not name.

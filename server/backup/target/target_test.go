@@ -182,7 +182,7 @@ func testWriters(t *testing.T, o Options) {
 	restored := Writer{Cluster: "c1", RestoredAt: time.Now()}
 	require.NoError(t, target.Claim(ctx, Writer{Cluster: "c1"}))
 	requireKind(t, structs.KindConflict, target.Claim(ctx, Writer{Cluster: "c2", RestoredAt: restored.RestoredAt}),
-		`is written by the cluster "c1": set read_only`)
+		`is written by the cluster "c1", so this cloud only reads it`)
 	require.NoError(t, open(t, o).Claim(ctx, restored))
 	require.NoError(t, open(t, o).Claim(ctx, restored))
 	requireKind(t, structs.KindConflict, target.Claim(ctx, Writer{Cluster: "c1"}), "that was restored at")

@@ -78,9 +78,9 @@ func (t *Target) becomeWriter(ctx context.Context, w Writer) error {
 	case current.Cluster != w.Cluster:
 		return t.otherCluster(current)
 	case current.RestoredAt.After(w.RestoredAt):
-		return t.errorf(structs.KindConflict, "is written by a copy of this cluster that was restored at %s: set "+
-			"read_only = true, or stop that copy and run `kilonova operator take-over`",
-			current.RestoredAt.UTC().Format(time.RFC3339))
+		return t.errorf(structs.KindConflict, "is written by a copy of this cluster that was restored at %s: if "+
+			"this is the real cloud, stop that copy and run `kilonova operator take-over`, or else set "+
+			"read_only = true", current.RestoredAt.UTC().Format(time.RFC3339))
 	case current.RestoredAt.Before(w.RestoredAt):
 		return t.failure(ctx, "write "+writerName, t.store.write(ctx, writerName, own))
 	}
@@ -97,6 +97,7 @@ func (t *Target) CheckCluster(ctx context.Context, cluster string) error {
 }
 
 func (t *Target) otherCluster(current *Writer) error {
-	return t.errorf(structs.KindConflict, "is written by the cluster %.64q: set read_only = true to restore from it, "+
-		"or delete its file %s if that cluster is gone for good", current.Cluster, writerName)
+	return t.errorf(structs.KindConflict, "is written by the cluster %.64q, so this cloud only reads it: "+
+		"unless you are about to restore that cluster here, set read_only = true or use another target",
+		current.Cluster)
 }

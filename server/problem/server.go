@@ -117,12 +117,11 @@ func describeSpace(name string, space diskspace.Space, short bool) string {
 
 func describeStep(name string, s *structs.ServerIdentity) string {
 	step := s.ClockStep.Abs().Round(time.Minute)
-	cause := fmt.Sprintf("has jumped %s ahead, or the server was off for that long, or has restored a backup "+
-		"of that age", step)
+	cause := fmt.Sprintf("sees a gap of %s in time, as after an outage, a restore or a jump of its clock", step)
 	if s.ClockStep < 0 {
-		cause = fmt.Sprintf("has jumped %s back", step)
+		cause = fmt.Sprintf("sees a time that is %s before the last one that it knows", step)
 	}
-	return fmt.Sprintf("The clock of server %s %s. It shows %s. The server deletes nothing by time for another %s: "+
+	return fmt.Sprintf("Server %s %s. Its clock shows %s. It deletes nothing by time for another %s: "+
 		"set the clock right, or accept it if it is right", name, cause, s.Clock.Time().Format(time.RFC3339),
 		s.ClockHold.Round(time.Minute))
 }

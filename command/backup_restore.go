@@ -23,8 +23,8 @@ func init() {
 				"instance of which the backup was made, and keeps all its ids. Everything that was written since " +
 				"the backup is lost. There is no confirmation.\n\nWith -volume, creates a volume from one disk of " +
 				"the backup.\n\nWith -lost, an administrator brings back all instances and volumes of the hosts that " +
-				"are fenced, each from its newest backup and with its id. What these hosts still have of them is " +
-				"removed if they return. It lists what has no backup, and then fails.",
+				"are fenced, each from its newest backup and with its id. It lists what has no backup, and then " +
+				"fails. If such a host returns, its own, newer data is kept: see `kilonova kept-disk list`.",
 		}, c.run)
 	})
 }

@@ -19,8 +19,9 @@ func init() {
 		return &definition{
 			name: "disk-loss list", usage: "[options]", synopsis: "List the instances that got blank disks",
 			agent: true, output: true, flags: c.projectFlag, run: c.list,
-			prose: "Lists the evacuations and repairs that gave an instance blank disks, and that you have not " +
-				"acknowledged. The old data is in `kilonova kept-disk list`, and perhaps in `kilonova backup list`.",
+			prose: "Lists the evacuations and repairs that gave an instance blank disks or those of a backup, and " +
+				"that you have not acknowledged. The old data is in `kilonova kept-disk list`, and perhaps in " +
+				"`kilonova backup list`.",
 		}
 	})
 	register(func() *definition {

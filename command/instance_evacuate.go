@@ -16,7 +16,8 @@ func init() {
 			max:   1,
 			flags: c.flags, run: c.run,
 			prose: "Rebuilds an instance whose host is down on another host, with the same id and from its " +
-				"image. The data on its disk is lost. Unless the instance has the partition policy stop, run " +
+				"image. Its old local disks stay on the lost host: see `kilonova kept-disk list`. Local disks in " +
+				"Ceph keep their data. Unless the instance has the partition policy stop, run " +
 				"`kilonova host fence` first, so that the guest cannot run twice. An interrupt ends only the " +
 				"waiting, not the evacuation. For administrators.",
 		}

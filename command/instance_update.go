@@ -58,7 +58,7 @@ func (c *instanceUpdate) flags(set *flag.FlagSet) {
 	set.Var(&c.tag, "tag", "Add a `TAG`")
 	set.Var(&c.untag, "remove-tag", "Remove a `TAG`")
 	set.Func("on-partition", "Set the `POLICY` for the end of the host's lease: keep or stop. With stop the guest "+
-		"is rebuilt on another host, and loses its local disks", func(policy string) error {
+		"is rebuilt on another host, with blank local disks", func(policy string) error {
 		c.onPartition = policy
 		return usageIf(!isOneOf(policy, "keep|stop"), "want keep or stop")
 	})

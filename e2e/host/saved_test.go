@@ -49,6 +49,7 @@ func (m *machine) resume(name string, prepare func()) {
 	m.powerOn(plainEmulator, "-loadvm", "saved")
 	m.eventually("true") // the login takes seconds, by which the clock would be wrong
 	m.run(fmt.Sprintf("sudo date -s @%d", time.Now().Unix()))
+	m.run("grep -x tsc /sys/devices/system/clocksource/clocksource0/current_clocksource") // see powerOn
 }
 
 func (m *machine) saveOnce(saved string, prepare func()) {

@@ -221,8 +221,8 @@ func (m *machine) powerOn(emulator ...string) {
 		"-monitor", "unix:"+m.file("monitor")+",server=on,wait=off",
 		"-kernel", built(m.t, "host-image/kernel"), "-initrd", built(m.t, "host-image/ramdisk"),
 		"-append", "root=/dev/vda console=ttyS0 quiet mitigations=off intel_iommu=on iommu=pt "+
-			// On a busy computer the kernel would distrust the TSC, and take the HPET. Each reading of the time is then a
-			// system call and an access to an emulated device, and the agents alone use up the machine's processor.
+			// On a busy computer the kernel would distrust the TSC, and take the HPET. Each reading of the time is
+			// then a system call and an access to an emulated device, and the agents alone use up the processor.
 			"tsc=reliable "+
 			// Beside other work the machine is too slow for systemd's limits.
 			"systemd.default_timeout_start_sec=20min systemd.default_device_timeout_sec=20min "+

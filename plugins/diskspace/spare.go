@@ -72,6 +72,8 @@ func IsFull(err error) bool {
 	if runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull) {
 		return true
 	}
-	has := func(code syscall.Errno) bool { return errors.Is(err, code) || strings.Contains(err.Error(), code.Error()) }
+	has := func(code syscall.Errno) bool {
+		return errors.Is(err, code) || strings.Contains(err.Error(), code.Error())
+	}
 	return err != nil && (has(syscall.ENOSPC) || has(syscall.EDQUOT))
 }

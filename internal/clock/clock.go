@@ -17,7 +17,7 @@
 //
 // The guard compares the wall clock with the monotonic clock, and at its start with the last time that it has
 // recorded. A difference of more than MaxStep begins a hold. A long outage looks the same, and also begins one.
-// A new server compares its clock with those of the others instead, or with the date of the state that it restores.
+// A new server compares its clock with the other servers' clocks instead, or with the date of the restored state.
 // The hold ends when the clock is set right, when a server without a hold shows the same time, when an operator
 // accepts the time, or when the hold has lasted as long as the step was large.
 package clock
@@ -200,8 +200,8 @@ func (g *Guard) Compare(others []Status, offset time.Duration) {
 			g.trust(now)
 			return
 		}
-		// A new server takes the good time of the others. So its wrong clock does not end their hold, and is
-		// not trusted when they have left or new servers outnumber them.
+		// A new server takes its reference time from the older servers. If its own clock is wrong, it then holds
+		// deletions too, even after the older servers have left.
 		if g.novice && (other.Witness || other.Step != 0) {
 			g.good, g.goodAt = other.Now.Add(-other.Step), time.Now()
 		}

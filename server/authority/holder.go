@@ -88,7 +88,8 @@ func KeepRevoking(ctx context.Context, l duty.Lead) {
 // askEvery is the time between two rounds of KeepAsking.
 const askEvery = 5 * time.Minute
 
-// KeepAsking is KeepRevoking for the users of an external Keystone. A question that fails revokes nothing.
+// KeepAsking revokes the client certificates of users who have lost their access in an external Keystone, until ctx
+// ends. It revokes nothing for a user about whom Keystone gives no clear answer.
 func KeepAsking(ctx context.Context, l duty.Lead, k Keystone) {
 	type holder struct {
 		user    structs.UserID

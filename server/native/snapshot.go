@@ -82,8 +82,8 @@ func (s *service) restoreFile(r *httpapi.Request, data []byte, passphrase string
 	return api.StateRestore{Index: index, KeptState: kept}, err
 }
 
-// prepareRestore is the last step before a restore. It keeps the present state and returns its id, or "" if the
-// request accepts that there is none.
+// prepareRestore is the last step before a restore. It keeps the present state and returns the id of that copy. The
+// id is "" if the copy has failed and the request allows a restore without a way back.
 func (s *service) prepareRestore(r *httpapi.Request, f *backup.Info) (string, error) {
 	if err := r.Reauthenticate(); err != nil {
 		return "", err

@@ -11,7 +11,7 @@ import (
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
-// The deletion of a copy changes the volume's record before it removes a file.
+// A deletion must write the volume's record before it frees any space, so it needs the store's spare room.
 func TestCopyIsDeletedOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := testdisk.Small(t, 16)

@@ -49,7 +49,7 @@ func AwaitsTakeOver(r state.Reader) bool {
 	return w != nil && w.Waiting
 }
 
-// ErrAwaitsTakeOver refuses a change of a target or an external service while AwaitsTakeOver.
+// ErrAwaitsTakeOver is the answer of a restored cloud to a change of a backup target or an external service.
 var ErrAwaitsTakeOver = structs.Errorf(structs.KindConflict, "this cloud was restored, and only reads its backup "+
 	"targets and external services: if it is the real cloud, an administrator runs `kilonova operator take-over`")
 

@@ -12,7 +12,7 @@ import (
 // KeptRoot marks the root volume of an instance that a job has deleted. The volume is an ordinary one in every other
 // respect. The mark ends when the volume is attached, transferred or deleted, or when its owner releases it.
 //
-// With CauseRestore it marks a copy that a host has set aside. That has no instance and no job, and Slot is the name
+// CauseRestore marks a copy that a host has set aside. Such a mark has no instance and no job. Its Slot is the name
 // that the copy has got as a volume.
 type KeptRoot struct {
 	structs.Meta

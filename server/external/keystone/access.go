@@ -76,8 +76,8 @@ func (a *Authenticator) hasAccess(ctx context.Context, userID, projectID string)
 	return len(found.Assignments) > 0 || len(found.User.Federated) > 0, nil
 }
 
-// get reads a resource of Keystone. The role admin allows that in the service user's project, and the role
-// reader on the system.
+// get reads a resource of Keystone. The service user needs the role admin in its project, or the role reader on
+// the system, so get tries both logins.
 func (a *Authenticator) get(ctx context.Context, path string, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.Timeout)
 	defer cancel()

@@ -30,44 +30,66 @@ var noise = map[string]int{"heap-MiB": 4, "resident-MiB": 8, "goroutines": 10, "
 // rpcFrame matches the goroutines of connections, whose number depends on the server that each host has chosen.
 var rpcFrame = regexp.MustCompile(`nomadlike/rpc\.|yamux\.`)
 
-// measure samples the processes that have run since the upgrade, and the disks of all machines.
-func (s *soak) measure() sample {
-	number := func(pattern string, text []byte) int {
-		match := regexp.MustCompile(pattern).FindSubmatch(text)
-		require.NotNil(s.t, match, "%s in %s", pattern, text)
-		return int(must(strconv.ParseFloat(string(match[1]), 64)))
-	}
+// numberIn returns the number that the first group of a pattern matches.
+func numberIn(t *testing.T, pattern string, text []byte) int {
+	match := regexp.MustCompile(pattern).FindSubmatch(text)
+	require.NotNil(t, match, "%s in %s", pattern, text)
+	return int(must(strconv.ParseFloat(string(match[1]), 64)))
+}
+
+// countHandles samples the descriptors and goroutines of the first server and the first host. It passes the stacks of
+// the "server" and the "client" to save.
+func (f *fleet) countHandles(save func(name string, stacks []byte)) sample {
 	m := sample{}
-	server, host := s.servers[0], s.clients[0]
-	for name, pid := range map[string]int{"server": server.cmd.Process.Pid, "client": host.cmd.Process.Pid,
-		"driver": host.pluginPIDs()[0]} {
+	for name, pid := range f.firstProcesses() {
 		m[name+" descriptors"] = len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))))
-		status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))
-		if name == "server" {
-			// A server lets 256 MiB of garbage pile up before Go collects it (see gctune). Its resident memory
-			// swings by that much, so only the peak shows a trend.
-			m["server peak-MiB"] = number(`VmHWM:\s*(\d+)`, status) >> 10
-		} else {
-			m[name+" resident-MiB"] = number(`RssAnon:\s*(\d+)`, status) >> 10
-		}
 	}
-	hostPath := "hosts/" + s.line("host status -t {{.id}} "+host.name)
-	for name, path := range map[string]string{"server": "agent", "client": hostPath} {
-		url := server.url() + "/v1/" + path + "/pprof/"
-		stacks := must(s.cloud.send(http.MethodGet, url+"stacks", ""))
-		s.save(fmt.Sprint(name, "-", s.round, ".stacks"), stacks)
+	for name, url := range f.firstProfiles() {
+		stacks := must(f.cloud.send(http.MethodGet, url+"stacks", ""))
+		save(name, stacks)
 		for stack := range bytes.SplitSeq(bytes.TrimSpace(stacks), []byte("\n\n")) {
 			unit := "goroutines"
 			if rpcFrame.Match(stack) {
 				unit = "rpc-goroutines"
 			}
-			m[name+" "+unit] += number(`(\d+) @`, stack)
+			m[name+" "+unit] += numberIn(f.t, `(\d+) @`, stack)
 		}
+	}
+	return m
+}
+
+// firstProcesses returns the pids of the first server, the first host's agent, and its driver.
+func (f *fleet) firstProcesses() map[string]int {
+	host := f.clients[0]
+	return map[string]int{"server": f.servers[0].cmd.Process.Pid, "client": host.cmd.Process.Pid,
+		"driver": host.pluginPIDs()[0]}
+}
+
+// firstProfiles returns the URLs below which the first server and the first host have their profiles.
+func (f *fleet) firstProfiles() map[string]string {
+	url, id := f.servers[0].url(), f.line("host status -t {{.id}} "+f.clients[0].name)
+	return map[string]string{"server": url + "/v1/agent/pprof/", "client": url + "/v1/hosts/" + id + "/pprof/"}
+}
+
+// measure samples the processes that have run since the upgrade, and the disks of all machines.
+func (s *soak) measure() sample {
+	m := s.countHandles(func(name string, stacks []byte) { s.save(fmt.Sprint(name, "-", s.round, ".stacks"), stacks) })
+	for name, pid := range s.firstProcesses() {
+		status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))
+		if name == "server" {
+			// A server lets 256 MiB of garbage pile up before Go collects it (see gctune). Its resident memory
+			// swings by that much, so only the peak shows a trend.
+			m["server peak-MiB"] = numberIn(s.t, `VmHWM:\s*(\d+)`, status) >> 10
+		} else {
+			m[name+" resident-MiB"] = numberIn(s.t, `RssAnon:\s*(\d+)`, status) >> 10
+		}
+	}
+	for name, url := range s.firstProfiles() {
 		s.save(fmt.Sprint(name, "-", s.round, ".heap"), must(s.cloud.send(http.MethodGet, url+"heap", "")))
 	}
 	// The request for the heap profile above has run the garbage collector, so this metric is the live heap.
-	metrics := must(s.cloud.send(http.MethodGet, server.url()+"/v1/metrics", ""))
-	m["server heap-MiB"] = number(`\ngo_memstats_heap_alloc_bytes (\S+)`, metrics) >> 20
+	metrics := must(s.cloud.send(http.MethodGet, s.servers[0].url()+"/v1/metrics", ""))
+	m["server heap-MiB"] = numberIn(s.t, `\ngo_memstats_heap_alloc_bytes (\S+)`, metrics) >> 20
 	dirs := map[string][]string{"backups": {s.target}}
 	for _, a := range s.servers {
 		dirs["servers"] = append(dirs["servers"], a.dir)
@@ -81,7 +103,7 @@ func (s *soak) measure() sample {
 		options := []string{"-amxc", "--exclude=audit", "--exclude=state/fence"}
 		sizes, _ := exec.Command("du", append(options, paths...)...).Output()
 		s.save(fmt.Sprint(name, "-", s.round, ".du"), sizes)
-		m[name+" disk-MiB"] = number(`(\d+)\ttotal\n$`, sizes)
+		m[name+" disk-MiB"] = numberIn(s.t, `(\d+)\ttotal\n$`, sizes)
 		m[name+" files"] = countFiles(string(sizes))
 	}
 	return m

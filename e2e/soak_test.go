@@ -58,6 +58,35 @@ func TestSoak(t *testing.T) {
 	}
 }
 
+// TestSoakOfFakeHosts has so many rounds that one lost goroutine or descriptor in each is more than noise.
+func TestSoakOfFakeHosts(t *testing.T) {
+	const rounds = 60
+	f, flavor := newFenceFleet(t, time.Minute, "")
+	f.token = f.cloud.provider.Token() // a login for each command would take most of the time
+	kept, killed := f.clients[0], f.clients[1]
+	f.cli("flavor", "create", "-vcpus", "1", "-memory", "128", "-disk", "1", "with-disk")
+	job := writeJob(t, `count = 2
+		flavor = "with-disk"
+		image  = "test"
+		update { min_healthy_time = "0s" }`)
+	var samples []sample
+	stacks := map[string]string{}
+	for range rounds {
+		id := f.runOn(kept, flavor, "stop")
+		f.cli("job", "run", job)
+		killed.restart()
+		f.awaitCLI("true", "{{.schedulable}}", "host", "status", killed.name)
+		f.cli("instance", "stop", id)
+		f.cli("instance", "start", id)
+		f.cli("instance", "console", id)
+		f.cli("instance", "migrate", "-live", id)
+		f.cli("instance", "delete", id)
+		f.line("job stop -purge shop")
+		samples = append(samples, f.countHandles(func(name string, text []byte) { stacks[name] = string(text) }))
+	}
+	require.NoError(t, levelsOff(samples), "the last stacks: %v", stacks)
+}
+
 // soakServer has lines for the server block. With the defaults, the log would grow for longer than the test runs.
 const soakServer = steadyLeader + `lease_ttl = "20s"
 heartbeat_interval      = "1s"

@@ -142,7 +142,7 @@ fuzz: ## Run each fuzz target for a while (FUZZTIME=1m, PKG=./server/compute/api
 e2e: build ## Test the built binary end to end, with one real guest and against the last release (root; after make deps)
 	$(SUITES) rest $(ARGS)
 
-e2e-%: ## Run a suite, such as e2e-volumes, and record its results (root; after make deps; ARGS='-run TestManaging')
+e2e-%: ## Run a suite, such as e2e-volumes, and record its results (root; after make deps; ARGS='-run TestAllStores/managing')
 	$(SUITES) run $* $(ARGS)
 
 .PHONY: soak

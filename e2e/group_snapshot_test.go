@@ -28,12 +28,9 @@ type groupTest struct {
 	members []string
 }
 
-// TestGroupSnapshotsOfARealGuest takes snapshots of a group that spans both hosts and all stores, also while
-// agents and the server are killed.
-func TestGroupSnapshotsOfARealGuest(t *testing.T) {
-	t.Parallel()
-	g := &groupTest{jobTest: &jobTest{sharedSite: newSharedSite(t)}}
-	g.boot("--image guest")
+// checkGroupSnapshots takes snapshots of a group that spans both hosts and all stores, also while agents and the
+// server are killed. It deletes the guest.
+func (g *groupTest) checkGroupSnapshots(*testing.T) {
 	g.fillGroup()
 	g.counted("n")
 	g.requireConsistent("source_group_id", g.group)

@@ -11,13 +11,31 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 )
+
+// debianProcessors has a unit for each processor. An emulated Debian uses a whole one for minutes, and with less it
+// runs into the time limits of systemd and of the tests.
+var debianProcessors = semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)))
+
+// bootsDebian begins a parallel test that needs -long. It waits for a processor for each guest that boots at once.
+func bootsDebian(t *testing.T, guests int) {
+	t.Helper()
+	if !*long {
+		t.Skip("needs -long")
+	}
+	t.Parallel()
+	processors := int64(min(guests, runtime.GOMAXPROCS(0)))
+	require.NoError(t, debianProcessors.Acquire(t.Context(), processors))
+	t.Cleanup(func() { debianProcessors.Release(processors) })
+}
 
 // debianImage builds the image of scripts/debian-guest, and returns its path.
 func debianImage(t *testing.T) string {
@@ -74,10 +92,7 @@ runcmd:
 // TestCloudInit boots Debian with the real cloud-init, once from the metadata service and once from a
 // config drive. The second network has no DHCP, so its address must come from network_data.json.
 func TestCloudInit(t *testing.T) {
-	if !*long {
-		t.Skip("needs -long")
-	}
-	t.Parallel()
+	bootsDebian(t, 2)
 	mirror := debianMirror(t)
 	f := newSite(t, 1, 1)
 	s := f.stock(f.servers[0])

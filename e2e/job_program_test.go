@@ -128,10 +128,7 @@ func (f *workSite) restartAgents() {
 }
 
 func onDebian(t *testing.T, hosts int) *workSite {
-	if !*long {
-		t.Skip("needs -long")
-	}
-	t.Parallel()
+	bootsDebian(t, 1)
 	return newWorkSite(t, hosts, "debian-13")
 }
 

@@ -13,11 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestManagingSurvivesKills makes volumes of files and an RBD image, gives them back and takes them again. The
+// checkManaging makes volumes of files and an RBD image, gives them back and takes them again. The
 // agents or the server are killed in each job.
-func TestManagingSurvivesKills(t *testing.T) {
-	t.Parallel()
-	g := &groupTest{jobTest: &jobTest{sharedSite: newSharedSite(t)}}
+func (g *groupTest) checkManaging(t *testing.T) {
 	image, host := g.newImage("data"), g.clients[0]
 	for _, dir := range []string{g.dir, filepath.Join(host.state, "volumes")} {
 		folder := filepath.Join(dir, "unmanaged.d")

@@ -45,10 +45,7 @@ func TestSelftestGuestsPass(t *testing.T) {
 }
 
 func TestCloudInitPassesSelftest(t *testing.T) {
-	if !*long {
-		t.Skip("needs -long")
-	}
-	t.Parallel()
+	bootsDebian(t, 2)
 	f := newSelftestSite(t)
 	f.cli("image", "create", "debian-13", "-mirror", debianMirror(t))
 	f.requireSelftestPasses("-timeout", "30m")

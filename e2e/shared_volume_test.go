@@ -57,6 +57,16 @@ func newSiteWithStores(t *testing.T, withCeph bool) *sharedSite {
 	return r
 }
 
+// TestAllStores starts Ceph and boots a guest once for its subtests. Each leaves the stores empty, and also runs alone.
+func TestAllStores(t *testing.T) {
+	t.Parallel()
+	g := &groupTest{jobTest: &jobTest{sharedSite: newSharedSite(t)}}
+	g.boot("--image guest")
+	t.Run("backup chains", g.checkBackupChains)
+	t.Run("managing", g.checkManaging)
+	t.Run("group snapshots", g.checkGroupSnapshots)
+}
+
 // requireNothingLeft also looks into the shared stores.
 func (r *sharedSite) requireNothingLeft() {
 	r.t.Helper()

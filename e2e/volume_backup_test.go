@@ -63,13 +63,10 @@ func (r *volumeSite) requireDigest(name, want string) {
 	r.detach(name)
 }
 
-// TestVolumeBackupChains makes a chain of backups in each kind of store, of a volume that a guest changes,
+// checkBackupChains makes a chain of backups in each kind of store, of a volume that a guest changes,
 // and has the guest read what its links restore.
-func TestVolumeBackupChains(t *testing.T) {
-	t.Parallel()
-	r := newSharedSite(t)
+func (r *sharedSite) checkBackupChains(t *testing.T) {
 	r.os("volume type set --property volume_backend_name=local secret")
-	r.boot("--image guest")
 	for _, kind := range []string{"secret", "ceph", "nfs"} {
 		r.create(kind, "--size 1 --type "+kind)
 		device := r.attach(kind)
@@ -105,7 +102,6 @@ func TestVolumeBackupChains(t *testing.T) {
 		r.requireDigest("new", atEnd)
 		r.os("volume delete new")
 	}
-	r.os("server delete --wait " + residentName)
 	r.requireNothingLeft()
 }
 

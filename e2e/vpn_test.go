@@ -30,10 +30,7 @@ func TestVPN(t *testing.T) {
 
 // TestCloudInitRunsVPN is TestVPN on Debian, where the script installs a unit of systemd.
 func TestCloudInitRunsVPN(t *testing.T) {
-	if !*long {
-		t.Skip("needs -long")
-	}
-	t.Parallel()
+	bootsDebian(t, 1)
 	testtool.Need(t, "/usr/sbin/openvpn")
 	checkVPN(t, debianImage(t), "--ram 512 --disk 3", "multi-user.target.wants/kilonova-vpn.service", 20*time.Minute)
 }

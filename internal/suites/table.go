@@ -15,8 +15,7 @@ const (
 	onlyLong  = "ElectionWithManyHosts|CloudInit|EncryptedDisks|VMware|CinderWithKilledServers"
 	compiling = "Coverage|GoInstall|BuildOffline"
 	// These tests have more cases with -long.
-	deeperWithLong = "GroupSnapshots|KilledWhileARealGuest|VolumeJobs|KilledVolumeWork|WithCinder|" +
-		"LentVolume"
+	deeperWithLong = "AllStores|KilledWhileARealGuest|VolumeJobs|KilledVolumeWork|WithCinder|LentVolume"
 
 	// servicePackages and awsPackages repeat SERVICES and AWS_SDK of GNUmakefile.
 	servicePackages = "./client/imagecache ./client/volume/ceph ./server/backup/target ./server/image/store/s3 " +
@@ -86,8 +85,7 @@ var table = []suite{
 		steps: []step{
 			// With more at once, Ceph answers so slowly that its store counts as down.
 			{name: "e2e", command: e2e + "-parallel 2", data: guestData + cephData,
-				tests: "^Test(VolumeMovesBetween|VolumeBackupChains|VolumeReimage|GroupSnapshots|Managing|" +
-					"KilledVolume|LentVolume)"},
+				tests: "^Test(AllStores|VolumeMovesBetween|VolumeReimage|KilledVolume|LentVolume)"},
 			{name: "ceph", command: race + "./drivers/libvirt -run InCeph -ceph", data: guestData + cephData},
 			{name: "guestfs", command: race + "./drivers/libvirt -run WithGuestfs -guestfs", data: guestData},
 			{name: "lending-13", command: onDebian13 + "./drivers/libvirt -run LentVolumes -built-guest",

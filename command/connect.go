@@ -113,6 +113,9 @@ func (g *generalFlags) connect(ctx context.Context, l *cloud.Login) (*connection
 	}
 	c := newConnection(ctx, clients)
 	c.password = l.Auth.Password
+	if err := requireRelease(ctx, c.native); err != nil {
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -145,7 +148,7 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.native, requireRelease(ctx, c.native)
+	return c.native, nil
 }
 
 // requireRelease refuses a server from before the previous release. Only administrators may read a server's version,

@@ -38,9 +38,6 @@ func (c *cloudStatus) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if err := requireRelease(ctx, conn.native); err != nil {
-		return err
-	}
 	project, err := conn.idOf(ctx, projectResource, c.project)
 	if err != nil {
 		return err

@@ -268,11 +268,13 @@ func TestOlderServersAreRefused(t *testing.T) {
 	const step = "install " + fsm.PreviousRelease + " there first"
 	present, err := binary()
 	require.NoError(t, err)
-	status := f.adminCommand(f.servers[0], "status")
-	status.Path = present
-	out, err := status.CombinedOutput()
-	require.Error(t, err)
-	require.Contains(t, string(out), step)
+	for _, line := range []string{"status", "host list", "flavor list"} {
+		command := f.adminCommand(f.servers[0], strings.Fields(line)...)
+		command.Path = present
+		out, err := command.CombinedOutput()
+		require.Error(t, err, line)
+		require.Contains(t, string(out), step, line)
+	}
 
 	host := f.clients[0]
 	host.bin = ""

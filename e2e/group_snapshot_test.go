@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -30,7 +29,7 @@ type groupTest struct {
 
 // checkGroupSnapshots takes snapshots of a group that spans both hosts and all stores, also while agents and the
 // server are killed. It deletes the guest.
-func (g *groupTest) checkGroupSnapshots(*testing.T) {
+func (g *groupTest) checkGroupSnapshots() {
 	g.fillGroup()
 	g.counted("n")
 	g.requireConsistent("source_group_id", g.group)

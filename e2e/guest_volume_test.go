@@ -40,6 +40,31 @@ func volumeSiteOf(f *site) *volumeSite {
 	return r
 }
 
+// subtest runs a test that shares the site and its guest. A failure leaves them in an unknown state, so it also ends
+// the parent test.
+func (r *volumeSite) subtest(name string, test func()) {
+	parent := r.t
+	passed := parent.Run(name, func(t *testing.T) {
+		r.reportTo(t)
+		test()
+	})
+	r.reportTo(parent)
+	if !passed {
+		parent.FailNow()
+	}
+}
+
+// reportTo makes all parts of the site report their failures to t.
+func (r *volumeSite) reportTo(t *testing.T) {
+	r.t, r.wire.t, r.cloud.t, r.s.t, r.shell.t = t, t, t, t, t
+	for _, a := range r.servers {
+		a.t = t
+	}
+	for _, a := range r.clients {
+		a.t, a.virt.t = t, t
+	}
+}
+
 // os runs the stock client with the words of a line.
 func (r *volumeSite) os(line string) string {
 	r.t.Helper()

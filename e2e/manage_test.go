@@ -8,14 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
 // checkManaging makes volumes of files and an RBD image, gives them back and takes them again. The
 // agents or the server are killed in each job.
-func (g *groupTest) checkManaging(t *testing.T) {
+func (g *groupTest) checkManaging() {
+	t := g.t
 	image, host := g.newImage("data"), g.clients[0]
 	for _, dir := range []string{g.dir, filepath.Join(host.state, "volumes")} {
 		folder := filepath.Join(dir, "unmanaged.d")

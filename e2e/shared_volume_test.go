@@ -62,9 +62,9 @@ func TestAllStores(t *testing.T) {
 	t.Parallel()
 	g := &groupTest{jobTest: &jobTest{sharedSite: newSharedSite(t)}}
 	g.boot("--image guest")
-	t.Run("backup chains", g.checkBackupChains)
-	t.Run("managing", g.checkManaging)
-	t.Run("group snapshots", g.checkGroupSnapshots)
+	g.subtest("backup chains", g.checkBackupChains)
+	g.subtest("managing", g.checkManaging)
+	g.subtest("group snapshots", g.checkGroupSnapshots) // last, because it deletes the guest
 }
 
 // requireNothingLeft also looks into the shared stores.

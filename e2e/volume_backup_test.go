@@ -65,7 +65,8 @@ func (r *volumeSite) requireDigest(name, want string) {
 
 // checkBackupChains makes a chain of backups in each kind of store, of a volume that a guest changes,
 // and has the guest read what its links restore.
-func (r *sharedSite) checkBackupChains(t *testing.T) {
+func (r *sharedSite) checkBackupChains() {
+	t := r.t
 	r.os("volume type set --property volume_backend_name=local secret")
 	for _, kind := range []string{"secret", "ceph", "nfs"} {
 		r.create(kind, "--size 1 --type "+kind)

@@ -97,7 +97,7 @@ var table = []suite{
 		name:  "backups",
 		setup: []string{build, "scripts/deps/install long", tickingGuest},
 		steps: []step{
-			{name: "e2e", command: e2e, data: guestData,
+			{name: "e2e", command: e2e, data: guestData + cephData,
 				tests: "^Test((Backup|Import|LostDisk|LostVolume)OfARealGuest|ImportFromVirtV2V|FireDrill)"},
 			{name: "debian-13", data: guestData + debian13Data, command: onDebian13 + "./drivers/libvirt " +
 				"-run 'OfOneMoment|SurvivesTheReader|JobEndsEarly|OpenEncrypted|OpenDisksInFiles' -built-guest"},

@@ -85,8 +85,10 @@ func TestEachTestHasATarget(t *testing.T) {
 			}
 			require.LessOrEqual(t, len(owners), 1, "%s would run twice: %v", test, owners)
 			require.True(t, len(owners) == 1 || folder == "e2e", "no suite runs %s of %s", test, folder)
-			require.True(t, long || !slices.Contains(code[test][0].mentions, "long"),
-				"no suite runs %s with -long", test)
+			needsLong := slices.ContainsFunc(code[test][0].mentions, func(name string) bool {
+				return name == "long" || name == "bootsDebian" || name == "onDebian"
+			})
+			require.True(t, long || !needsLong, "no suite runs %s with -long", test)
 		}
 	}
 

@@ -79,10 +79,8 @@ func reaches(h *api.Host, physical string) bool {
 	return h.Network == nil || physical == "" || slices.Contains(h.Network.PhysicalNetworks, physical)
 }
 
-// lacks reports whether the host's driver is known not to declare a method. An older server lists none.
-func lacks(h *api.Host, method string) bool {
-	return h.DriverMethods != nil && !slices.Contains(h.DriverMethods, method)
-}
+// lacks reports whether the host's driver does not declare an optional method.
+func lacks(h *api.Host, method string) bool { return !slices.Contains(h.DriverMethods, method) }
 
 // class is equal for hosts between which guests can move.
 func class(h *api.Host) string { return h.Driver + " " + h.HypervisorType + " " + h.CPU.Arch }

@@ -84,7 +84,7 @@ func (g *guest) explain(ctx context.Context, s step, err error, timedOut bool) e
 		return err
 	}
 	f := &failure{text: err.Error(), cause: s.cause, cure: strings.ReplaceAll(s.cure, "HOST", g.home.Name)}
-	undeclared := s.name == stepConsole || g.home.DriverMethods == nil // no driver declares the console log
+	undeclared := s.name == stepConsole // no driver declares the console log
 	switch {
 	case undeclared && gophercloud.ResponseCodeIs(err, http.StatusNotImplemented):
 		return skip(f.text)

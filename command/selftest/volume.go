@@ -34,8 +34,10 @@ func (g *guest) createVolume(ctx context.Context) (string, error) {
 	if g.Volume == nil {
 		return "", skip("the cloud has no Block Storage API")
 	}
-	// An older server lacks this list.
-	owned, _ := g.Native.ProjectResources(ctx, g.ProjectID, api.InventoryOptions{Local: true})
+	owned, err := g.Native.ProjectResources(ctx, g.ProjectID, api.InventoryOptions{Local: true})
+	if err != nil {
+		return "", err
+	}
 	fields := object{"name": g.instanceName(), "size": 1}
 	if slices.Contains(owned.External, "Cinder") {
 		return g.Volume.create(ctx, "volumes", "volume", fields, nil)

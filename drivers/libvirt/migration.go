@@ -37,7 +37,7 @@ type destination struct {
 	Folder   string `json:"folder"`
 	Emulator string `json:"emulator"`
 	VNC      string `json:"vnc"`
-	// Sockets is the path of Folder for sockets. An older driver neither sets it nor passes it back.
+	// Sockets is the path of Folder for sockets. Only drivers of 0.2.0 read it: they refuse a long Folder without it.
 	Sockets string `json:"sockets,omitempty"`
 	// Disks are where the guest's disks will be.
 	Disks map[domain.Role]*domain.Disk `json:"disks"`

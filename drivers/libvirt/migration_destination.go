@@ -33,10 +33,6 @@ func (d *Driver) PrepareMigration(ctx context.Context, req *driver.MigrateReques
 	if g != nil {
 		return alreadyHere(g)
 	}
-	f := newFolder(h.cfg.InstancesDir, req.InstanceID)
-	if k.Dest.Sockets == "" && f.sockets() != f.path() {
-		return conflict("the driver of the source is too old for the long instances_dir of this host; upgrade it")
-	}
 	if err := h.checkCompatible(ctx, &k.Source); err != nil {
 		return err
 	}

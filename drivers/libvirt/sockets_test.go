@@ -41,14 +41,6 @@ func TestLongInstancesDir(t *testing.T) {
 		must(t, conn.Close())
 	}
 	m.prepare()
-
-	fromOlder := *m.req
-	k, err := handshakeOf(m.req)
-	must(t, err)
-	k.Dest.Sockets = ""
-	fromOlder.CheckData = k.answer().Data
-	require.ErrorContains(t, m.to.PrepareMigration(t.Context(), &fromOlder), "too old for the long instances_dir")
-
 	require.Empty(t, result(m.begin()))
 	must(t, m.to.FinishMigration(t.Context(), m.req))
 	requireConsoles(m.to)

@@ -51,7 +51,7 @@ func clockOffset(all []nomadlike.PeerStatus) time.Duration {
 	var clocks []time.Duration
 	var leader time.Duration
 	for _, p := range all {
-		if p.Answer != nil && p.Answer.Clock != 0 {
+		if p.Answer != nil {
 			if clocks = append(clocks, p.ClockAhead); p.Leader {
 				leader = p.ClockAhead
 			}

@@ -11,7 +11,7 @@ type ProposeRequest struct {
 	Repeat      bool   `codec:"r,omitempty"`
 	IndexOffset uint64 `codec:"o,omitempty"`
 	// MayRepeat says that the sender repeats this attempt if it gets no answer. The leader then
-	// checks IndexOffset for a first attempt, too. Older servers do not set it.
+	// checks IndexOffset for a first attempt, too.
 	MayRepeat bool `codec:"m,omitempty"`
 }
 
@@ -77,13 +77,13 @@ type ServerIdentity struct {
 	DiskFree  int64 `codec:"free,omitempty"`
 	// ShortOfSpace is set if its disk has no room for a larger state.
 	ShortOfSpace bool `codec:"short,omitempty"`
-	// Clock is the time of the answer, or 0 if the server's program is too old to report it.
+	// Clock is the time of the answer.
 	Clock Time `codec:"clock,omitempty"`
 	// ClockStep, ClockHold and ClockWitness are Step, Left and Witness of its clock.Status.
 	ClockStep    time.Duration `codec:"step,omitempty"`
 	ClockHold    time.Duration `codec:"hold,omitempty"`
 	ClockWitness bool          `codec:"witness,omitempty"`
-	// FailingDuties and Expiring are also empty if the server's program is too old to report them.
+	// FailingDuties and Expiring become problems in `kilonova status`.
 	FailingDuties []FailingDuty         `codec:"duties,omitempty"`
 	Expiring      []ExpiringCertificate `codec:"certs,omitempty"`
 }

@@ -64,7 +64,7 @@ func (s *Service) SetPartitionPolicy(ctx context.Context, caller policy.Caller, 
 	case stop && ins.StopOnPartition:
 		return nil
 	case stop && h != nil && !h.SelfFences:
-		return conflict("The agent or the driver of the instance's host is too old for this change.")
+		return conflict("The driver of the instance's host cannot stop guests when the lease ends.")
 	}
 	request := &commands.PartitionRequest{ID: id, Stop: stop, Now: s.Time()}
 	if !stop {

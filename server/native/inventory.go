@@ -121,11 +121,8 @@ func (s *service) withOtherRegions(r *httpapi.Request, own []api.ResourceGroup,
 
 func regionFailure(err error) string {
 	refusal, ok := errors.AsType[*api.Error](err)
-	switch {
-	case !ok:
+	if !ok {
 		return "it does not answer"
-	case refusal.Status == http.StatusNotFound:
-		return "its servers are too old for this request"
 	}
 	return refusal.Message
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/kilonova-cloud/kilonova/api"
 	"github.com/kilonova-cloud/kilonova/nomadlike"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/settings"
-	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 	"github.com/kilonova-cloud/kilonova/server/httpapi"
 )
@@ -25,7 +24,7 @@ func viewPeers(r *httpapi.Request, all []nomadlike.PeerStatus) any {
 			v.Name, v.Health, v.AppliedIndex = a.Name, cmp.Or(a.Problem, "ok"), a.Applied
 			v.CheckIndex, v.CheckHash, v.RootKey = a.Check.Index, a.Check.Hash, a.RootKey
 			v.Images = string(a.Images)
-			v.Format = max(a.Format, uint32(fsm.FormatFirst))
+			v.Format = a.Format
 		}
 		out = append(out, v)
 	}

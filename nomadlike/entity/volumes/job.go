@@ -103,7 +103,7 @@ type Outcome struct {
 	Generation uint64         `codec:"g,omitempty"`
 	SizeGiB    int64          `codec:"sz,omitempty"` // that JobMeasure has found
 	Error      *structs.Error `codec:"e,omitempty"`
-	Store      string         `codec:"st,omitempty"` // of the removed remnant; older hosts send none
+	Store      string         `codec:"st,omitempty"` // of the removed remnant; "" in old log entries
 	// Phase, if set, is the part of the job that has ended.
 	Phase Phase `codec:"ph,omitempty"`
 }

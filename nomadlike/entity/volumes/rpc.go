@@ -38,7 +38,7 @@ type LayoutRequest struct {
 	HostID   structs.HostID   `codec:"h"`
 	VolumeID structs.VolumeID `codec:"v"`
 	Reader   structs.HostID   `codec:"r,omitempty"`
-	Store    string           `codec:"s,omitempty"` // that asks; older hosts send none
+	Store    string           `codec:"s,omitempty"` // that asks; "" means the volume's own
 }
 
 // AddressRequest is the message of Volume.Address: a host asks for the RPC address of a peer.

@@ -65,7 +65,7 @@ export function evacuation(id: string): Change {
 export const from =
   (...states: string[]) =>
   ({ state, launched }: Target) =>
-    launched !== false && states.includes(state); // the rows of an older region lack launched
+    launched && states.includes(state);
 
 function plain(name: string, rule: string, applies: Action["applies"], key = name.toLowerCase()): Action {
   const verb = name.toLowerCase();

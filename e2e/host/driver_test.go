@@ -8,8 +8,11 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"reflect"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -27,10 +30,26 @@ func TestMain(m *testing.M) {
 		return
 	}
 	var err error
-	savedDir, err = os.MkdirTemp("", "kn-saved-")
+	workDir, err = os.MkdirTemp("", "kn-host-")
 	exitOn(err)
-	defer os.RemoveAll(savedDir)
+	defer os.RemoveAll(workDir)
+	go cleanUpAtInterrupt()
 	m.Run()
+}
+
+// cleanUpAtInterrupt removes gigabytes of disks after Ctrl-C, when the cleanups of the tests do not run. The emulators
+// end with this process.
+func cleanUpAtInterrupt() {
+	interrupted := make(chan os.Signal, 1)
+	signal.Notify(interrupted, os.Interrupt, syscall.SIGTERM)
+	<-interrupted
+	signal.Ignore(syscall.SIGPIPE) // the reader of the tests' output has ended too
+	spaces, _ := filepath.Glob("/run/netns/" + spacePrefix + "*")
+	for _, path := range spaces {
+		_ = exec.Command("ip", "netns", "delete", filepath.Base(path)).Run()
+	}
+	_ = os.RemoveAll(workDir)
+	os.Exit(130)
 }
 
 type driverCall struct {

@@ -117,16 +117,23 @@ type lan struct {
 
 const gateway = "192.0.2.1"
 
-var lans atomic.Int32
+var (
+	lans        atomic.Int32
+	spacePrefix = fmt.Sprintf("kn-host-%d-", os.Getpid())
+	workDir     string // has the files of all machines; TestMain makes it
+)
 
 // newLAN also makes the test a parallel one: a machine uses one processor, and shares nothing with other tests.
 func newLAN(t *testing.T) *lan {
 	t.Parallel()
-	space := fmt.Sprintf("kn-host-%d-%d", os.Getpid(), lans.Add(1))
+	space := fmt.Sprint(spacePrefix, lans.Add(1))
 	out, err := exec.Command("ip", "netns", "add", space).CombinedOutput()
 	require.NoError(t, err, "needs root and iproute2: %s", out)
 	t.Cleanup(func() { require.NoError(t, exec.Command("ip", "netns", "delete", space).Run()) })
-	l := &lan{&shell{t, "outside", []string{"ip", "netns", "exec", space, "sh", "-c"}}, space, t.TempDir()}
+	dir := filepath.Join(workDir, space)
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	l := &lan{&shell{t, "outside", []string{"ip", "netns", "exec", space, "sh", "-c"}}, space, dir}
 	l.run("ip link set lo up; ip link add switch type bridge nf_call_iptables 0; ip link set switch up; " +
 		"ip addr add " + gateway + "/24 dev switch")
 	return l

@@ -16,10 +16,7 @@ import (
 
 // An emulated machine takes minutes to boot and to install the package. So the first test that needs such a machine
 // saves it with its memory, and all tests resume copies of that.
-var (
-	savedDir   string   // TestMain makes it
-	savedLocks sync.Map // *sync.Mutex by the name of the saved file
-)
+var savedLocks sync.Map // *sync.Mutex by the name of the saved file
 
 // boot returns node-1 or node-2 after its first boot.
 func (l *lan) boot(number int) *machine {
@@ -43,7 +40,7 @@ func (m *machine) resumeBooted() { m.resume("booted", func() { m.bootWith(plainE
 // resume starts the machine as it was saved under a name. If none was, prepare first brings it to that state.
 func (m *machine) resume(name string, prepare func()) {
 	m.t.Helper()
-	saved := filepath.Join(savedDir, m.name+"-"+name+".qcow2")
+	saved := filepath.Join(workDir, m.name+"-"+name+".qcow2")
 	m.saveOnce(saved, prepare)
 	m.lan.run("cp " + saved + " " + m.file("qcow2"))
 	m.powerOn(plainEmulator, "-loadvm", "saved")

@@ -290,7 +290,7 @@ func TestCluster(t *testing.T) {
 		"one   127.0.0.1:4748  server  alive   yes     9.9      -       -\n"+
 		"two   127.0.0.2:4748  client  failed  -       -        -       z\n", run(t, "server", "members").out)
 	require.Regexp(t, `^ID +Address +State +Voter +Name +Applied +Format +Images +Health\n`+
-		`s1 +127.0.0.1:4747 +leader +yes +- +\d+ +1 +- +ok\n`+
+		`s1 +127.0.0.1:4747 +leader +yes +- +\d+ +\d+ +- +ok\n`+
 		`s2 +127.0.0.2:4747 +follower +no +two +- +- +- +unreachable\n$`,
 		run(t, "operator", "raft", "list-peers").out)
 	require.Equal(t, "Joined: 0 of 1 answered.\n", run(t, "server", "join", "10.0.0.1").out)

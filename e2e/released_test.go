@@ -268,7 +268,7 @@ func TestOlderServersAreRefused(t *testing.T) {
 	const step = "install " + fsm.PreviousRelease + " there first"
 	present, err := binary()
 	require.NoError(t, err)
-	for _, line := range []string{"status", "host list", "flavor list"} {
+	for _, line := range []string{"status", "host status", "flavor list"} {
 		command := f.adminCommand(f.servers[0], strings.Fields(line)...)
 		command.Path = present
 		out, err := command.CombinedOutput()

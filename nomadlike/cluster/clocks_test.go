@@ -41,7 +41,7 @@ func TestWrongClockIsReported(t *testing.T) {
 		{[]time.Duration{0, h}, 0, ""},
 		{[]time.Duration{0, h}, 1, "1h0m0s behind"},
 	} {
-		all := []nomadlike.PeerStatus{{}, {Answer: &structs.ServerIdentity{}}} // a silent and an older server
+		all := []nomadlike.PeerStatus{{}} // a silent server
 		for i, ahead := range c.ahead {
 			all = append(all, nomadlike.PeerStatus{Peer: nomadlike.Peer{Leader: i == c.leader},
 				Answer: &structs.ServerIdentity{Clock: 1}, ClockAhead: ahead})

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kilonova-cloud/kilonova/nomadlike"
+	"github.com/kilonova-cloud/kilonova/nomadlike/fsm"
 	"github.com/kilonova-cloud/kilonova/nomadlike/structs"
 )
 
@@ -12,7 +13,8 @@ func (c *Core) Survey(context.Context) (all []nomadlike.PeerStatus) {
 	for _, p := range c.Cluster().Peers {
 		status := nomadlike.PeerStatus{Peer: p}
 		if p.Leader {
-			status.Answer = &structs.ServerIdentity{ID: p.ID, Applied: c.store.Index()}
+			status.Answer = &structs.ServerIdentity{ID: p.ID, Applied: c.store.Index(),
+				Format: uint32(fsm.FormatCurrent)}
 		}
 		all = append(all, status)
 	}

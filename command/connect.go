@@ -152,7 +152,8 @@ func (s *session) native(ctx context.Context) (*api.Client, error) {
 }
 
 // requireRelease refuses a server from before the previous release. Only administrators may read a server's version,
-// so it asks for a route that is new in that release. Any other failure is left to the command.
+// so it asks for a route that is new in that release. A server that has the route answers HEAD with 405, and does no
+// work for it. Any other failure is left to the command.
 func requireRelease(ctx context.Context, client *api.Client) error {
 	lacks := func(path string) bool {
 		return api.IsStatus(client.In("").Call(ctx, http.MethodHead, path, nil, nil), http.StatusNotFound)

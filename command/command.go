@@ -22,6 +22,7 @@ import (
 	"github.com/posener/complete"
 
 	"github.com/kilonova-cloud/kilonova/internal/userinfo"
+	"github.com/kilonova-cloud/kilonova/version"
 )
 
 // The program's exit codes.
@@ -139,6 +140,10 @@ func (a *adapter) Run(args []string) int {
 		return ExitInterrupted
 	}
 	s.notef("Error: %s", userinfo.Hide(err.Error()))
+	if isUnknownRoute(err) {
+		s.notef("The server does not know this request. It may be older than this command line, which is %s.",
+			version.Number())
+	}
 	return ExitFailed
 }
 

@@ -164,6 +164,13 @@ func requireRelease(ctx context.Context, client *api.Client) error {
 	return fsm.TooOld("server", client.Address())
 }
 
+// isUnknownRoute reports whether a server has no route below /v1 for a request, as during a rolling upgrade. The
+// answer for a missing object has another message, which names the object.
+func isUnknownRoute(err error) bool {
+	answer, ok := errors.AsType[*api.Error](err)
+	return ok && answer.Status == http.StatusNotFound && answer.Message == "The resource could not be found."
+}
+
 // anonymous returns a client of the agent's own API without credentials.
 func (s *session) anonymous(ctx context.Context) (*api.Client, error) {
 	client, err := cloud.Anonymous(ctx, s.general.options())

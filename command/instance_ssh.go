@@ -85,7 +85,7 @@ func (c *instanceSSH) prepare(ctx context.Context, s *session, q *connection, na
 	native, err := q.native.Instance(ctx, instance.text("id"))
 	if err == nil && native.Simulated {
 		return nil, address, errors.New("the fake driver only simulates this instance, so there is no guest to " +
-			"log in to (want an agent with a hypervisor, such as -driver libvirt)")
+			"log in to: use an agent with a hypervisor, such as -driver libvirt")
 	}
 	address, floating := c.address(instance)
 	if !address.IsValid() {

@@ -56,7 +56,11 @@ func (r *volumeSite) subtest(name string, test func()) {
 
 // reportTo makes all parts of the site report their failures to t.
 func (r *volumeSite) reportTo(t *testing.T) {
-	r.t, r.wire.t, r.cloud.t, r.s.t, r.shell.t = t, t, t, t, t
+	r.t = t
+	r.wire.t = t
+	r.cloud.t = t
+	r.s.t = t
+	r.shell.t = t
 	for _, a := range r.servers {
 		a.t = t
 	}

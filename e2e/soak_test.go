@@ -58,7 +58,8 @@ func TestSoak(t *testing.T) {
 	}
 }
 
-// TestSoakOfFakeHosts has so many rounds that one lost goroutine or descriptor in each is more than noise.
+// TestSoakOfFakeHosts looks for leaked goroutines and descriptors. Fake hosts are quick, so it can run many rounds, in
+// which a small leak adds up.
 func TestSoakOfFakeHosts(t *testing.T) {
 	const rounds = 60
 	f, flavor := newFenceFleet(t, time.Minute, "")

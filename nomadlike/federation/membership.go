@@ -127,7 +127,7 @@ type joinRequest struct {
 	Applicant regions.Applicant `codec:"applicant"`
 	// AsksRemoval makes it a question for answerRemoval, which needs no secret.
 	AsksRemoval bool `codec:"asks_removal,omitempty"`
-	// Rejoin, if set, only asks whether the applicant would lose projects.
+	// Rejoin, if set, makes the request a question: would the applicant lose projects if it joined again?
 	Rejoin *rejoin `codec:"rejoin,omitempty"`
 }
 

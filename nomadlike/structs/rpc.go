@@ -77,7 +77,7 @@ type ServerIdentity struct {
 	DiskFree  int64 `codec:"free,omitempty"`
 	// ShortOfSpace is set if its disk has no room for a larger state.
 	ShortOfSpace bool `codec:"short,omitempty"`
-	// Clock is the time of the answer.
+	// Clock is what the server's wall clock showed when it answered.
 	Clock Time `codec:"clock,omitempty"`
 	// ClockStep, ClockHold and ClockWitness are Step, Left and Witness of its clock.Status.
 	ClockStep    time.Duration `codec:"step,omitempty"`

@@ -78,8 +78,8 @@ func (m *Member) Gossiped() (addrs []string) {
 	return shuffled(addrs)
 }
 
-// CheckServers returns an error if all live servers are from before the previous release. One old server is no reason:
-// the newer servers refuse it, and an agent that forges gossip could pose as one to keep hosts out.
+// CheckServers returns an error if all live servers are from before the previous release. It tolerates a single
+// old server: the newer servers refuse that one, and an agent that forges gossip could pose as it to keep hosts out.
 func (m *Member) CheckServers() error {
 	g := m.gossip.Load()
 	if g == nil { // the server process of a split agent is this program

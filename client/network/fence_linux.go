@@ -34,23 +34,31 @@ func (d *dataplane) loadFences(fences []fence, lift bool) error {
 	if len(fences) == 0 {
 		return deleteTables(d.host.ns, fenceTable)
 	}
-	err := d.filters.commit(func(c *nftables.Conn) error {
-		addFences(c, fences, lift)
-		return nil
-	})
+	load := func(flush bool) error {
+		return d.filters.commit(func(c *nftables.Conn) error {
+			addFences(c, fences, flush)
+			return nil
+		})
+	}
+	// The old rules work until the end of the transaction, and what they add meanwhile survives its flush.
+	// So the devices are released in a second one.
+	err := load(false)
+	if err == nil && lift && d.isFenced() {
+		err = load(true)
+	}
 	if err != nil {
 		return fmt.Errorf("load the fences of external addresses: %w", err)
 	}
 	return nil
 }
 
-func addFences(c *nftables.Conn, fences []fence, lift bool) {
+func addFences(c *nftables.Conn, fences []fence, flush bool) {
 	t := transaction{Conn: c, bridge: c.AddTable(&nftables.Table{Name: fenceTable, Family: nftables.TableFamilyBridge})}
 	t.FlushTable(t.bridge) // keeps the elements of sets
 	fenced := &nftables.Set{Table: t.bridge, Name: fencedSet, KeyType: nftables.TypeEtherAddr, Dynamic: true,
 		HasTimeout: true}
 	t.addSet(fenced)
-	if lift {
+	if flush {
 		t.FlushSet(fenced)
 	}
 	t.hook(t.bridge, "announcements", nftables.ChainHookPrerouting, -100, takeoverRules(fences)...)

@@ -1,10 +1,14 @@
 package network
 
 import (
+	"context"
 	"net/netip"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kilonova-cloud/kilonova/internal/testtool"
@@ -70,6 +74,43 @@ func (h *labHost) awaitFence(by *labHost) {
 		require.NoError(t, by.agent.Check()) // announces again
 		return strings.Count(listRules(t, h.cfg.Namespace), " expires ") == 3
 	}, "three devices are fenced")
+}
+
+// TestFenceIsLiftedAmidAnnouncements gives a gateway back to a host while the announcements of its last host still
+// arrive.
+func TestFenceIsLiftedAmidAnnouncements(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	h, w := l.hosts[0], l.newWorld()
+	router := l.router(l.external(), l.network(networks.Network{}, "10.0.0.0/24"))
+	l.gatewayHost(router, h)
+	l.apply()
+	eth0, err := w.LinkByName("eth0")
+	require.NoError(t, err)
+	gateway := networks.GatewayPort(l.read(), router)
+
+	for range 10 {
+		l.gatewayHost(router, l.hosts[1])
+		last := link{mac: gateway.MAC, addresses: []netip.Prefix{host(gateway.FixedIPs[0].Address)},
+			generation: networks.GetRouter(l.read(), router).ModifyIndex}
+		burst := &announcement{index: eth0.Attrs().Index, frames: slices.Repeat(last.announcements()[:1], 5000)}
+		ctx, stop := context.WithCancel(t.Context())
+		var sender sync.WaitGroup
+		sender.Go(func() {
+			for ctx.Err() == nil {
+				assert.NoError(t, w.inside(func() error { return sendFrames([]*announcement{burst}) }))
+			}
+		})
+		t.Cleanup(sender.Wait)
+		eventually(t, h.agent.plane.isFenced, "the gateway is fenced")
+
+		l.gatewayHost(router, h)
+		err := h.agent.Apply(networks.ViewOf(l.read(), h.id))
+		stop()
+		sender.Wait()
+		require.NoError(t, err)
+		require.False(t, h.agent.plane.isFenced())
+	}
 }
 
 // TestForgedTakeover lets an instance on the external network announce a gateway as its own.

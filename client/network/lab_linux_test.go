@@ -249,7 +249,7 @@ func eventually(t testing.TB, condition func() bool, message string, args ...any
 	for !condition() {
 		select {
 		case <-ctx.Done():
-			require.Fail(t, "timeout", message, args)
+			require.FailNowf(t, "timeout", message, args...)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

@@ -52,6 +52,8 @@ func (c *crossings) close() {
 		_ = c.host.NeighDel(c.neighbour(bridge))
 	}
 	for _, e := range c.ends { // order-free
+		// A process that is being started has a copy of the file, which would keep the device.
+		_ = c.host.LinkDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: e.index}})
 		_ = e.file.Close()
 	}
 	if bridge, err := c.host.LinkByName(c.scratch); err == nil {

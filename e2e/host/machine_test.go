@@ -86,7 +86,8 @@ func (s *shell) refuse(script string) string {
 // eventually repeats a script until it succeeds.
 func (s *shell) eventually(script string) string {
 	s.t.Helper()
-	for begun := time.Now(); ; time.Sleep(4 * time.Second) {
+	for begun := time.Now(); ; {
+		tried := time.Now()
 		out, err := s.try(script)
 		if err == nil {
 			s.t.Logf("%s$ %s (after %.0f s)\n%s", s.name, script, time.Since(begun).Seconds(), out)
@@ -95,6 +96,8 @@ func (s *shell) eventually(script string) string {
 		if time.Since(begun) > patience {
 			require.NoError(s.t, err)
 		}
+		pause := min(max(4*time.Second, 2*time.Since(tried)), 20*time.Second)
+		time.Sleep(pause) // leaves the machine's one processor to the work that the script waits for
 	}
 }
 

@@ -46,7 +46,7 @@ func (m *machine) cure(name string) {
 
 // Each check fails once, beside a running agent. TestJoin has the clock.
 func TestChecks(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.installed(1)
 	m.probeFor("1ms")
 	// The agent starts without networks, and must find them later.

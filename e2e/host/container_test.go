@@ -44,7 +44,7 @@ func (l *lan) bootForContainers() *machine {
 }
 
 func TestContainer(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.bootForContainers()
 	m.run("mkdir -p root/bin root/sbin")
 	m.send("/bin/busybox", "root/bin/busybox")
@@ -82,7 +82,7 @@ func TestContainer(t *testing.T) {
 
 // Debian with systemd, netplan and cloud-init.
 func TestDebianContainer(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.bootForContainers()
 	m.send(built(t, "debian-guest/rootfs.tar"), "rootfs.tar")
 	m.run(`dir=etc/systemd/network/10-netplan-eth0.network.d

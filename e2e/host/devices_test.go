@@ -54,7 +54,7 @@ func (m *machine) addProbeImage() {
 
 // One guest has its disks in LVM, and both virtual functions of the host.
 func TestLVMAndSRIOV(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.bootWithSRIOV()
 	m.install()
 	card := m.run("ls /sys/bus/pci/drivers/igb/*/net")
@@ -114,7 +114,7 @@ func TestLVMAndSRIOV(t *testing.T) {
 
 // A flavor's alias gives a guest the whole card, and nothing else connects it to the switch.
 func TestPCIAlias(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.bootWithSRIOV()
 	m.install()
 	const hostsCard = "ls /sys/bus/pci/drivers/igb/*/net"

@@ -28,7 +28,7 @@ func TestFirewalls(t *testing.T) {
 			"E\nsudo systemctl enable --now docker 2>&1", "kilonova-forward"},
 	} {
 		t.Run(firewall.name, func(t *testing.T) {
-			l := newLAN(t)
+			l := newLAN(t, 1)
 			m := l.installed(1)
 			m.run(firewall.enable)
 			m.run(`echo 'client {

@@ -15,7 +15,7 @@ import (
 
 // Root follows no link in a guest's folder, whether QEMU or a host on the same NFS has made it.
 func TestLinksOfOthersAreNotFollowed(t *testing.T) {
-	m := newLAN(t).boot(1)
+	m := newLAN(t, 1).boot(1)
 	m.prepareCalls()
 	m.run(`sudo sh -ec 'truncate -s 1M /var/lib/blank; mkdir /srv/nfs /mnt/guests; ln -s /etc/shadow /srv/nfs/link
 		echo "/srv/nfs 192.0.2.0/24(rw,no_root_squash,no_subtree_check)" >/etc/exports; systemctl start nfs-server'`)

@@ -19,7 +19,7 @@ func TestReadme(t *testing.T) {
 	commands := strings.Split(strings.TrimSpace(strings.Split(section, "```")[1]), "\n")
 	login := commands[len(commands)-1]
 
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.boot(1)
 	l.run("mkdir -p " + l.dir + "/mirror/trixie/latest; cd " + l.dir + "/mirror/trixie/latest; ln -s " +
 		built(t, "debian-guest/disk.qcow2") + " debian-13-generic-amd64.qcow2; sha512sum *.qcow2 >SHA512SUMS")
@@ -41,7 +41,7 @@ func TestReadme(t *testing.T) {
 
 // From the package to a guest with a volume, and through a restart, an upgrade, a reboot and a removal.
 func TestInstall(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.boot(1)
 	require.Contains(t, m.install(), "sudo kilonova init")
 	m.run(`dpkg-query -W -f '${Recommends}' kilonova | tr -d , | xargs dpkg -s >/dev/null`)
@@ -139,7 +139,7 @@ const backupTarget = `server {
 
 // A host that was set up by the manual of the released program changes to the package, and is then split.
 func TestUpgrade(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.boot(1)
 	m.send(built(t, "released/kilonova"), "kilonova")
 	m.run("sudo install kilonova /usr/local/bin; sudo mkdir /etc/kilonova; sudo modprobe br_netfilter")

@@ -26,7 +26,7 @@ func (m *machine) join(token, flags string) {
 // Two machines with ufw. The guest runs on the second one, and has a volume on the first one and an
 // interface in a VLAN. Until the second machine has the bridge, the floating IP leads through VXLAN.
 func TestJoin(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 2)
 	first, second := l.installed(1), l.installed(2)
 	for _, m := range []*machine{first, second} {
 		m.run("sudo ufw allow ssh; sudo ufw --force enable")
@@ -74,7 +74,7 @@ func TestJoin(t *testing.T) {
 // A program without a package makes a machine that is only a server, with the fewest rights. A second
 // server joins it, and then becomes a compute host too.
 func TestServerWithoutPackage(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 2)
 	m := l.boot(1)
 	m.send(built(t, "package/kilonova_*_linux_amd64.deb"), "/tmp/kilonova.deb")
 	m.run("dpkg-deb -x /tmp/kilonova.deb unpacked; sudo unpacked/usr/bin/kilonova init -yes -client=false 2>&1")

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/kilonova-cloud/kilonova/internal/termtext"
 )
@@ -122,13 +124,18 @@ const gateway = "192.0.2.1"
 
 var (
 	lans        atomic.Int32
+	processors  = semaphore.NewWeighted(int64(runtime.NumCPU()))
 	spacePrefix = fmt.Sprintf("kn-host-%d-", os.Getpid())
 	workDir     string // has the files of all machines; TestMain makes it
 )
 
-// newLAN also makes the test a parallel one: a machine uses one processor, and shares nothing with other tests.
-func newLAN(t *testing.T) *lan {
+// newLAN also makes the test a parallel one, and waits until each of its machines can have a processor. With less, a
+// machine misses the deadlines of libvirt and of operations.
+func newLAN(t *testing.T, machines int) *lan {
 	t.Parallel()
+	needed := int64(min(machines, runtime.NumCPU()))
+	require.NoError(t, processors.Acquire(t.Context(), needed))
+	t.Cleanup(func() { processors.Release(needed) })
 	space := fmt.Sprint(spacePrefix, lans.Add(1))
 	out, err := exec.Command("ip", "netns", "add", space).CombinedOutput()
 	require.NoError(t, err, "needs root and iproute2: %s", out)

@@ -73,7 +73,7 @@ func bootSector() []byte {
 func TestNVMe(t *testing.T) {
 	const ownNQN, otherHost = "nqn.2026-01.example:own", "nqn.2026-01.example:other-host"
 	const secondHost = "nqn.2026-01.example:node-2"
-	l := newLAN(t)
+	l := newLAN(t, 2)
 	first := l.boot(1)
 	first.prepareCalls()
 	first.run("sudo ip addr add " + secondPortal + "/24 dev br0; sudo rm /etc/nvme/hostnqn /etc/nvme/hostid")
@@ -218,7 +218,7 @@ WantedBy=multi-user.target
 // A real guest boots from a volume of a simulated Cinder and has a second one, each with one form of the
 // connection data. The host is also the storage.
 func TestCinderWithNVMe(t *testing.T) {
-	l := newLAN(t)
+	l := newLAN(t, 1)
 	m := l.installed(1)
 	var project atomic.Value
 	project.Store("")

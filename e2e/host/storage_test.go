@@ -127,7 +127,7 @@ func (m *machine) migrate(to *machine, ref driver.InstanceRef, spec *driver.Inst
 // has no system; its QEMU reads and writes for it.
 func TestMultipathAndNFS(t *testing.T) {
 	const iqn = "iqn.2026-01.example:volumes"
-	l := newLAN(t)
+	l := newLAN(t, 2)
 	first, second := l.boot(1), l.boot(2)
 	var prepared sync.WaitGroup
 	for _, m := range []*machine{first, second} {

@@ -52,7 +52,7 @@ func (c *crossings) close() {
 		_ = c.host.NeighDel(c.neighbour(bridge))
 	}
 	for _, e := range c.ends { // order-free
-		// A process that is being started has a copy of the file, which would keep the device.
+		// Closing the file may not delete the device: a child process shares it between fork and exec.
 		_ = c.host.LinkDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: e.index}})
 		_ = e.file.Close()
 	}

@@ -40,8 +40,8 @@ func (d *dataplane) loadFences(fences []fence, lift bool) error {
 			return nil
 		})
 	}
-	// The old rules work until the end of the transaction, and what they add meanwhile survives its flush.
-	// So the devices are released in a second one.
+	// The old rules stay active until the transaction commits, and a flush misses the entries that they
+	// add in that time. So replace the rules first, and flush the set in a second transaction.
 	err := load(false)
 	if err == nil && lift && d.isFenced() {
 		err = load(true)

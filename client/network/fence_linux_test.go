@@ -76,8 +76,8 @@ func (h *labHost) awaitFence(by *labHost) {
 	}, "three devices are fenced")
 }
 
-// TestFenceIsLiftedAmidAnnouncements gives a gateway back to a host while the announcements of its last host still
-// arrive.
+// TestFenceIsLiftedAmidAnnouncements moves a gateway back to a host while the previous host still
+// announces the gateway's address. The fence must be lifted.
 func TestFenceIsLiftedAmidAnnouncements(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)

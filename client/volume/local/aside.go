@@ -11,13 +11,14 @@ import (
 // setAside keeps a copy from before the generation at which its volume was restored from a backup. The copy gets an id
 // that no volume has, so the host reports it as unknown. The cluster then makes a kept volume of it.
 func (v *vol) setAside(renewed uint64) error {
-	if renewed == 0 {
+	// Follow must not block, and the lock is held while the state is written.
+	if s := v.state.get(); !s.predates(renewed) {
 		return nil
 	}
 	v.state.writing.Lock()
 	defer v.state.writing.Unlock()
 	s := v.state.get()
-	if s.Top == "" || s.Generation >= renewed {
+	if !s.predates(renewed) {
 		return nil
 	}
 	id, err := volumes.AsideID(v.id, v.host, s.Generation)
@@ -32,3 +33,6 @@ func (v *vol) setAside(renewed uint64) error {
 	v.log.Warn("keeping the data that the volume had before its restore from a backup", "dir", aside)
 	return nil
 }
+
+// predates reports whether the copy is complete and older than a generation.
+func (s *state) predates(generation uint64) bool { return s.Top != "" && s.Generation < generation }

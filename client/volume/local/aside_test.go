@@ -11,6 +11,7 @@ import (
 
 	"github.com/kilonova-cloud/kilonova/client/volume"
 	"github.com/kilonova-cloud/kilonova/client/volume/storetest"
+	"github.com/kilonova-cloud/kilonova/internal/testwait"
 	"github.com/kilonova-cloud/kilonova/nomadlike/entity/volumes"
 )
 
@@ -56,4 +57,20 @@ func TestCopyFromBeforeARestoreIsSetAside(t *testing.T) {
 		return s.Delete(ctx, &volumes.Layout{ID: found[0].ID, Generation: found[0].Generation})
 	})
 	require.NoFileExists(t, files[0])
+}
+
+// The agent calls Follow with its lock held, so one slow disk would hold up all volumes of the host.
+func TestFollowOfARestoredVolumeWaitsForNoWrite(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, nil, "a")
+	l.Update(func(layout *volumes.Layout) { layout.Renewed = 1 })
+	store := l.cluster.Store("a").(labStore).Store
+	v, err := store.acquire(l.ID)
+	require.NoError(t, err)
+	defer v.release()
+	layout := l.Layout()
+
+	v.state.writing.Lock()
+	defer v.state.writing.Unlock()
+	testwait.Returns(t, "Follow", func() { store.Follow(layout) })
 }

@@ -66,13 +66,49 @@ var (
 
 // permissions returns what the rules of AppArmor allow for a path.
 func permissions(rules, path string) (allowed string) {
-	glob := strings.NewReplacer(`\*\*`, ".*", `\*`, "[^/]*")
+	glob := strings.NewReplacer("@{profile_name}", "libvirt-"+confinedGuest, "**", ".*", "*", "[^/]*", "?", "[^/]",
+		"{", "(", ",", "|", "}", ")", ".", `\.`)
 	for _, rule := range ruleOfPath.FindAllStringSubmatch(rules, -1) {
-		if regexp.MustCompile("^" + glob.Replace(regexp.QuoteMeta(rule[1])) + "$").MatchString(path) {
+		if regexp.MustCompile("^" + glob.Replace(rule[1]) + "$").MatchString(path) {
 			allowed += rule[2]
 		}
 	}
 	return allowed
+}
+
+const confinedGuest = "73041786-f77f-4458-93eb-d163ad699cd5"
+
+func TestAppArmorAllowsOnlyOurFilesInAnyDirectory(t *testing.T) {
+	t.Parallel()
+	ours := readText(t, packagedAppArmor)
+	for _, dir := range []string{"/var/lib/kilonova/instances", "/srv", "/export", "/libvirt", "/system", "/users",
+		"/usr/local/kilonova"} {
+		folder := filepath.Join(dir, confinedGuest)
+		for _, name := range []string{pullSocket, scratchName(confinedGuest, 12), "0123456789abcdef.raw",
+			"0123456789abcdef.qcow2"} {
+			require.Equal(t, "rwk", permissions(ours, filepath.Join(folder, name)), "%s in %s", name, folder)
+			require.Empty(t, permissions(ours, filepath.Join(dir, "other", name)))
+		}
+		require.Empty(t, permissions(ours, filepath.Join(folder, "root")))
+		require.Empty(t, permissions(ours, filepath.Join(folder, scratchName("other", 0))))
+	}
+}
+
+// Each start of a guest compiles its profile several times, and the time grows with the size.
+func TestAppArmorProfileStaysSmall(t *testing.T) {
+	t.Parallel()
+	if _, err := os.Stat(filepath.Join("/", appArmorDir, appArmorGuest)); err != nil {
+		testtool.Missing(t, err.Error())
+	}
+	size := func(rules string) int {
+		compile := exec.Command("/sbin/apparmor_parser", "--skip-kernel-load", "--skip-cache", "--stdout")
+		compile.Stdin = strings.NewReader("include <tunables/global>\nprofile libvirt-" + confinedGuest + " {\n" +
+			"include <" + appArmorGuest + ">\n" + rules + "}\n")
+		compiled, err := compile.Output()
+		require.NoError(t, err)
+		return len(compiled)
+	}
+	require.Less(t, size(readText(t, packagedAppArmor)), 6*size(""))
 }
 
 // TestAppArmorAllowsEveryPath has libvirt's helper write the profile of each golden case. It needs no

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -326,4 +327,27 @@ func TestOpenDisksInFiles(t *testing.T) {
 		}
 	})
 	require.Equal(t, driver.PowerPaused, h.power(spec))
+}
+
+func TestCopyOutlastsAPollWithoutAnswer(t *testing.T) {
+	b := realBed(t)
+	h := b.host(t, nil)
+	spec := b.spec(t, "slow-poll")
+	h.create(spec)
+	g := h.guest(spec)
+	p, err := h.host.power(t.Context(), g)
+	must(t, err)
+	job := &backupJob{what: "copy"}
+	job.add("vda", &domain.Disk{Path: g.folder.snapshot(), Format: "qcow2"})
+	_, err = h.host.beginBackup(t.Context(), g, p, job)
+	must(t, err)
+
+	// No other call uses this host's link, whose first connection leads nowhere.
+	watcher := bareHost(h.host.cfg, testLogger(t))
+	watcher.ctx = t.Context()
+	defer watcher.link.close()
+	time.AfterFunc(3*backupPoll, deafSession(t, watcher.link).drop)
+	ctx, cancel := context.WithTimeout(t.Context(), bootTime)
+	defer cancel()
+	must(t, watcher.awaitBackup(ctx, g, job))
 }

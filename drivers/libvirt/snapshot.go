@@ -196,17 +196,19 @@ func (h *host) awaitBackup(ctx context.Context, g *guest, job *backupJob) error 
 			return ctx.Err()
 		}
 		state, err := h.backupState(ctx, g, 0)
-		if err != nil {
-			h.endBackup(g)
-			return err
-		}
 		if state == golibvirt.DomainJobUnbounded || state == golibvirt.DomainJobBounded {
 			continue
 		}
-		if state, err = h.backupState(ctx, g, golibvirt.DomainJobStatsCompleted); err != nil {
-			return err
+		if err == nil {
+			state, err = h.backupState(ctx, g, golibvirt.DomainJobStatsCompleted)
 		}
-		if state != golibvirt.DomainJobCompleted {
+		switch {
+		case (isKind(err, driver.KindTimeout) || isKind(err, driver.KindUnavailable)) && h.ctx.Err() == nil:
+			continue // QEMU goes on copying while libvirtd does not answer
+		case err != nil:
+			h.endBackup(g)
+			return err
+		case state != golibvirt.DomainJobCompleted:
 			return driver.Errorf(driver.KindInternal,
 				"%s: QEMU did not finish the copy (job state %d); is there room in instances_dir?", job.what, state)
 		}

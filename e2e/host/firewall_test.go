@@ -37,8 +37,8 @@ func TestFirewalls(t *testing.T) {
 			require.Contains(t, m.run("sudo kilonova init -yes 2>&1"), firewall.cure)
 			m.addImage()
 			m.reboot() // the rules must last
-			require.Contains(t, m.run("sudo kilonova init"), "Nothing needs to change")
 			m.awaitHost("node-1")
+			require.Contains(t, m.run("sudo kilonova init"), "Nothing needs to change")
 
 			address := m.runGuest("")
 			m.routeNAT()

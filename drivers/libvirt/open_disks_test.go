@@ -342,7 +342,8 @@ func TestCopyOutlastsAPollWithoutAnswer(t *testing.T) {
 	_, err = h.host.beginBackup(t.Context(), g, p, job)
 	must(t, err)
 
-	// No other call uses this host's link, whose first connection leads nowhere.
+	// A second host waits for the copy, so that no other call shares its connection. That connection fails
+	// the first polls. After it is dropped, the host connects to the real libvirtd.
 	watcher := bareHost(h.host.cfg, testLogger(t))
 	watcher.ctx = t.Context()
 	defer watcher.link.close()

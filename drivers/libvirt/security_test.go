@@ -94,7 +94,8 @@ func TestAppArmorAllowsOnlyOurFilesInAnyDirectory(t *testing.T) {
 	}
 }
 
-// Each start of a guest compiles its profile several times, and the time grows with the size.
+// libvirt compiles a guest's AppArmor profile several times at each start, so a large profile delays the guest.
+// The test compares sizes because times depend on the machine.
 func TestAppArmorProfileStaysSmall(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat(filepath.Join("/", appArmorDir, appArmorGuest)); err != nil {

@@ -11,7 +11,7 @@ import (
 // setAside keeps a copy from before the generation at which its volume was restored from a backup. The copy gets an id
 // that no volume has, so the host reports it as unknown. The cluster then makes a kept volume of it.
 func (v *vol) setAside(renewed uint64) error {
-	// Follow must not block, and the lock is held while the state is written.
+	// Check without the lock first. A write to a slow disk can hold it for long, and Follow must not block.
 	if s := v.state.get(); !s.predates(renewed) {
 		return nil
 	}

@@ -59,7 +59,8 @@ func TestCopyFromBeforeARestoreIsSetAside(t *testing.T) {
 	require.NoFileExists(t, files[0])
 }
 
-// The agent calls Follow with its lock held, so one slow disk would hold up all volumes of the host.
+// The volume agent holds its own lock while it calls Follow. If Follow waited for a write to one slow disk,
+// all volumes of the host would wait too.
 func TestFollowOfARestoredVolumeWaitsForNoWrite(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, nil, "a")
